@@ -100,11 +100,18 @@ pub(crate) fn ensure(condition: bool, reason: impl FnOnce() -> String) -> TestRe
 }
 
 /// Options of a lab with a name of its own, so that a user's lab may run at the same time.
+///
+/// `E2E_LAB=1` to `9` selects other names and subnets, so that several checkouts can run their tests at once.
 pub(crate) fn options(name: &str, third: u8, hosts: u8) -> Options {
+    let number = std::env::var("E2E_LAB").ok().and_then(|text| text.parse::<u8>().ok());
+    let (name, third) = match number {
+        Some(number @ 1..=9) => (format!("{name}{number}"), third + 25 * number),
+        _ => (name.to_owned(), third),
+    };
     Options {
         hosts,
         root: format!("/var/lib/cluster-lab-{name}").into(),
-        name: name.to_owned(),
+        name,
         subnet: format!("172.30.{third}"),
         ..Options::default()
     }
@@ -119,6 +126,16 @@ impl SharedCluster {
     pub(crate) fn test(&self, name: &'static str, body: fn(&Cluster) -> TestResult) -> Trial {
         let shared = self.clone();
         Trial::lab(name, move || shared.run(name, body))
+    }
+
+    /// Like [`SharedCluster::test`], for a test that runs only with `ACCEPTANCE=1`.
+    pub(crate) fn acceptance_test(
+        &self,
+        name: &'static str,
+        body: fn(&Cluster) -> TestResult,
+    ) -> Trial {
+        let shared = self.clone();
+        Trial::acceptance(name, move || shared.run(name, body))
     }
 
     /// The last test: removes the lab and checks that nothing is left.

@@ -234,12 +234,11 @@ fn deploy_remote_replica(cluster: &Cluster) -> TestResult<(u8, String)> {
 }
 
 /// Name of the lab whose hosts are on separate segments.
-const ISOLATED_LAB: &str = "claba";
 
 /// Two hosts reach each other only through a router, on an unencrypted mesh.
 pub(crate) fn the_mesh_connects_hosts_on_separate_segments() -> TestResult {
     let cluster = Cluster::create_with(
-        options(ISOLATED_LAB, 6, 2),
+        options("claba", 6, 2),
         &[1, 2],
         &["--mesh", "direct"],
         isolate_hosts,
@@ -258,7 +257,7 @@ pub(crate) fn the_mesh_connects_hosts_on_separate_segments() -> TestResult {
 
 /// Puts each host on a network segment of its own. The lab's bridge is the router between them.
 fn isolate_hosts(lab: &Lab) -> TestResult {
-    std::fs::write(format!("/proc/sys/net/ipv4/conf/{ISOLATED_LAB}0/forwarding"), "1")?;
+    std::fs::write(format!("/proc/sys/net/ipv4/conf/{}0/forwarding", lab.options().name), "1")?;
     for host in lab.host_numbers() {
         let address = lab.host(host)?.address;
         let [a, b, c, _] = address.octets();

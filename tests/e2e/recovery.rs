@@ -102,8 +102,10 @@ fn check_excluded(cluster: &Cluster, hosts: [u8; 2]) -> TestResult {
     for host in hosts {
         eventually("the manager to notice its removal", || {
             let output = cluster.clusterctl(host, &["status"])?;
-            let expected =
-                format!("join --replace host{host} --token-file token 172.30.11.13:7070");
+            let expected = format!(
+                "join --replace host{host} --token-file token {}",
+                cluster.host(3)?.control_address()
+            );
             ensure(!output.success() && output.stderr.contains(&expected), || {
                 output.stdout + &output.stderr
             })

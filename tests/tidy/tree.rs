@@ -42,7 +42,8 @@ pub(crate) struct Tree {
 
 impl Tree {
     pub(crate) fn read() -> Self {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests/ is in the tree");
+        let package = std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo runs this test");
+        let root = Path::new(&package).parent().expect("tests/ is in the tree");
         let mut tree = Self { root: root.to_path_buf(), files: Vec::new() };
         tree.walk(root);
         tree.files.sort_by(|a, b| a.path.cmp(&b.path));

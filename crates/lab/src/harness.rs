@@ -21,6 +21,7 @@ enum Requirement {
     None,
     LongRun,
     Lab,
+    Acceptance,
 }
 
 /// A named test.
@@ -44,6 +45,13 @@ impl Trial {
     /// A test that needs root and Docker. It runs with `E2E=1` or `--include-ignored`.
     pub fn lab(name: &str, run: impl FnOnce() -> TestResult + 'static) -> Self {
         Self { name: name.to_owned(), requirement: Requirement::Lab, run: Box::new(run) }
+    }
+
+    /// A lab test that is too slow for every change. It also needs `ACCEPTANCE=1`.
+    pub fn acceptance(name: &str, run: impl FnOnce() -> TestResult + 'static) -> Self {
+        let is_enabled = std::env::var("ACCEPTANCE").is_ok_and(|value| value == "1");
+        let requirement = if is_enabled { Requirement::Lab } else { Requirement::Acceptance };
+        Self { name: name.to_owned(), requirement, run: Box::new(run) }
     }
 }
 
@@ -119,12 +127,13 @@ impl Totals {
         let _ = output.flush();
         let condition = match trial.requirement {
             Requirement::None => None,
-            Requirement::LongRun => Some("takes minutes"),
-            Requirement::Lab => Some("needs root and Docker"),
+            Requirement::LongRun => (!e2e).then_some("takes minutes: set E2E=1"),
+            Requirement::Lab => (!e2e).then_some("needs root and Docker: set E2E=1"),
+            Requirement::Acceptance => Some("takes minutes in a lab: set E2E=1 and ACCEPTANCE=1"),
         };
-        if let Some(condition) = condition.filter(|_| !e2e) {
+        if let Some(condition) = condition {
             self.ignored += 1;
-            return print_line(output, &format!("ignored, {condition}: set E2E=1"));
+            return print_line(output, &format!("ignored, {condition}"));
         }
         let result = match prepared {
             Err(error) if trial.requirement == Requirement::Lab => Err(error_chain(error)),
