@@ -233,8 +233,6 @@ fn deploy_remote_replica(cluster: &Cluster) -> TestResult<(u8, String)> {
     Ok((host, target))
 }
 
-/// Name of the lab whose hosts are on separate segments.
-
 /// Two hosts reach each other only through a router, on an unencrypted mesh.
 pub(crate) fn the_mesh_connects_hosts_on_separate_segments() -> TestResult {
     let cluster = Cluster::create_with(

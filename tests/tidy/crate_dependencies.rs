@@ -1,6 +1,6 @@
 //! Compares the dependencies between crates with the table in ARCHITECTURE.md.
 
-use crate::DECIDING;
+use crate::DECIDING_CRATES;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -10,7 +10,7 @@ use std::process::Command;
 const MAX_CRATES: usize = 18;
 
 /// Name prefixes of external crates with side effects, such as I/O or threads.
-const SIDE_EFFECT_CRATES: [&str; 16] = [
+const SIDE_EFFECT_CRATES: [&str; 15] = [
     "tokio",
     "tonic",
     "tracing",
@@ -25,7 +25,6 @@ const SIDE_EFFECT_CRATES: [&str; 16] = [
     "reqwest",
     "rustix",
     "chrono",
-    "jiff",
     "libc",
 ];
 
@@ -153,7 +152,7 @@ fn check_member(table: &Table, member: &Member) -> Vec<String> {
         // Tests of other crates may use crates of the same floor. Tests of deciding crates follow the table
         // too.
         let sideways = table.get(import).is_some_and(|other| other.floor <= row.floor);
-        let tests = dependency.dev && sideways && !DECIDING.contains(&name.as_str());
+        let tests = dependency.dev && sideways && !DECIDING_CRATES.contains(&name.as_str());
         if !listed && !tests {
             problems.push(format!("`{name}` imports `{import}`, which the table does not allow"));
         }
@@ -168,7 +167,7 @@ pub(crate) fn side_effect_dependencies(members: &[Member]) -> Vec<String> {
             name == *doing || name.strip_prefix(doing).is_some_and(|r| r.starts_with(['-', '_']))
         })
     };
-    let deciding = members.iter().filter(|member| DECIDING.contains(&member.name.as_str()));
+    let deciding = members.iter().filter(|member| DECIDING_CRATES.contains(&member.name.as_str()));
     deciding
         .flat_map(|m| m.dependencies.iter().map(move |d| (&m.name, &d.name)))
         .filter(|(_, dependency)| does(dependency))

@@ -20,7 +20,7 @@ mod tree;
 use tree::Tree;
 
 /// Crates that contain only decision logic: they use no clock, randomness, I/O, logging or async.
-const DECIDING: [&str; 5] = ["agent", "compose", "manager", "model", "planner"];
+const DECIDING_CRATES: [&str; 5] = ["agent", "compose", "manager", "model", "planner"];
 
 fn assert_no_problems(problems: &[String]) {
     assert!(problems.is_empty(), "\n  {}\n", problems.join("\n  "));

@@ -1,6 +1,6 @@
 //! Rules for source files that no lint covers.
 
-use crate::DECIDING;
+use crate::DECIDING_CRATES;
 use crate::tree::{File, Tree};
 
 /// Maximum number of lines in a source file.
@@ -10,11 +10,19 @@ const MAX_LINES: usize = 600;
 const UNFINISHED: [[&str; 2]; 4] = [["TO", "DO"], ["FIX", "ME"], ["XX", "X"], ["HA", "CK"]];
 
 /// Names that deciding crates must not use: clocks, threads, files, sockets, async, printing, unordered maps.
-const FORBIDDEN_NAMES: [&str; 13] = [
+const FORBIDDEN_NAMES: [&str; 20] = [
     "HashMap",
     "HashSet",
     "Instant",
     "SystemTime",
+    // The parts of jiff that read the clock or the host's time zones.
+    "Timestamp::now",
+    "Zoned::now",
+    "TimeZone::system",
+    "TimeZone::try_system",
+    "TimeZone::get",
+    "tz::db",
+    "in_tz",
     "std::fs",
     "std::thread",
     "std::process",
@@ -127,7 +135,7 @@ fn attributes_without_reason(file: &File) -> Vec<String> {
 
 /// Finds forbidden names in deciding crates.
 pub(crate) fn forbidden_names(file: &File) -> Vec<String> {
-    let deciding = file.krate().is_some_and(|name| DECIDING.contains(&name));
+    let deciding = file.krate().is_some_and(|name| DECIDING_CRATES.contains(&name));
     if !deciding || !file.path.contains("/src/") {
         return Vec::new();
     }
