@@ -123,9 +123,11 @@ pub(crate) fn volumes_of_docker_compose_are_found(cluster: &Cluster) -> TestResu
     assert_eq!(deployed.code, Some(0), "{}", deployed.stderr);
     let replicas = cluster.wait_for_replicas(1, ("moved", "db"), 1, None)?;
     assert_eq!(cluster.host_number(&replicas[0].node)?, host);
-    cluster.undeploy(1, "moved")?;
-    cluster.docker(host, &["volume", "rm", "moved_rows"])?.ok()?;
-    Ok(())
+    cluster.clusterctl_ok(1, &["down", "-p", "moved", "--volumes"])?;
+    eventually("the adopted volume to be deleted", || {
+        let left = cluster.docker(host, &["volume", "ls", "--quiet"])?.ok()?.stdout;
+        ensure(!left.contains("moved_rows"), || left.clone())
+    })
 }
 
 fn containers(cluster: &Cluster) -> TestResult<BTreeSet<Container>> {

@@ -122,6 +122,10 @@ fn feature_tests(shared: &SharedCluster) -> Vec<Trial> {
             "volumes_of_docker_compose_are_found",
             bundles::volumes_of_docker_compose_are_found,
         ),
+        shared.test(
+            "volumes_are_listed_adopted_and_removed",
+            volumes::volumes_are_listed_adopted_and_removed,
+        ),
         shared.test("project_wordpress", projects::wordpress),
         shared.test("project_python_with_a_worker", projects::python_with_a_worker),
         shared.test("project_monitoring", projects::monitoring),

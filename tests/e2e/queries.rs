@@ -10,6 +10,7 @@ use std::time::Duration;
 /// Output of `status`.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Status {
+    pub(crate) cluster: String,
     pub(crate) read: Read,
     pub(crate) leader: String,
     pub(crate) term: u64,

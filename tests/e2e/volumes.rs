@@ -90,3 +90,66 @@ fn wait_for_data(cluster: &Cluster) -> TestResult {
         ensure(reply.body == "kept", || format!("{reply:?}"))
     })
 }
+
+/// Runs `volume ls` for the project `kept` and returns the state and node of each copy.
+fn listed(cluster: &Cluster) -> TestResult<Vec<(String, String)>> {
+    let output = cluster.clusterctl_ok(1, &["volume", "ls", "-p", "kept", "--json"])?.stdout;
+    let volumes: Vec<serde_json::Value> = serde_json::from_str(&output)?;
+    let text = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_owned();
+    Ok(volumes.iter().map(|volume| (text(&volume["state"]), text(&volume["node"]))).collect())
+}
+
+/// An old copy is refused until the user adopts it. A pruned volume is replaced on request only.
+pub(crate) fn volumes_are_listed_adopted_and_removed(cluster: &Cluster) -> TestResult {
+    const FILE: &str = "name: kept\nservices: {db: {image: \"e2e/web:1\", volumes: [\"rows:/rows\"]}}\nvolumes: {rows: }\n";
+    let on_host3 = |state: &str| vec![(state.to_owned(), "host3".to_owned())];
+    let owner = format!("--label=cluster.id={}", cluster.status(1)?.cluster);
+    let labels = [
+        &owner,
+        "--label=cluster.project=kept",
+        "--label=cluster.volume=rows",
+        "--label=cluster.volume-id=1",
+    ];
+    let create_old_copy =
+        || cluster.docker(3, &[&["volume", "create"], &labels[..], &["kept_rows"]].concat())?.ok();
+    create_old_copy()?;
+    assert_eq!(listed(cluster)?, on_host3("old copy"));
+    let refused = cluster.deploy_text(1, FILE, &[])?.stderr;
+    assert!(refused.contains("`clusterctl volume adopt host3:kept_rows`"), "{refused}");
+
+    cluster.clusterctl_ok(1, &["volume", "create", "kept/rows", "--node", "host3"])?;
+    cluster.deploy_text(1, FILE, &["--detach"])?.ok()?;
+    eventually("the node to reject the old copy", || {
+        let replicas = cluster.clusterctl_ok(1, &["ps", "-p", "kept", "--all"])?.stdout;
+        ensure(replicas.contains("old copy of volume kept_rows"), || replicas.clone())
+    })?;
+    eventually("the adoption", || {
+        cluster.clusterctl_ok(1, &["volume", "adopt", "host3:kept_rows"])
+    })?;
+    cluster.wait_for_replicas(1, ("kept", "db"), 1, None)?;
+    assert_eq!(listed(cluster)?, on_host3("in use"));
+    cluster.clusterctl_fails(1, &["volume", "rm", "kept_rows"], 1)?;
+    let asked = cluster.clusterctl_fails(1, &["nodes", "drain", "host3"], 1)?;
+    assert!(asked.contains("kept/db cannot leave host3"), "{asked}");
+
+    let removed = cluster.clusterctl_ok(1, &["down", "kept"])?.stdout;
+    assert!(removed.contains("volume kept_rows kept on host3"), "{removed}");
+    assert_eq!(listed(cluster)?, on_host3("left behind"));
+    eventually("the volume to be free", || {
+        Ok(cluster.docker(3, &["volume", "rm", "kept_rows"])?.ok()?)
+    })?;
+    assert_eq!(listed(cluster)?, on_host3("damaged"));
+    cluster.clusterctl_ok(1, &["volume", "create", "kept_rows"])?;
+    cluster.deploy_text(1, FILE, &[])?.ok()?;
+    assert_eq!(listed(cluster)?, on_host3("in use"));
+
+    cluster.clusterctl_ok(1, &["down", "kept"])?;
+    cluster.clusterctl_ok(1, &["volume", "prune", "-p", "kept", "--yes"])?;
+    eventually("the volume to be deleted", || {
+        ensure(listed(cluster)?.is_empty(), || "it is listed".into())
+    })?;
+    create_old_copy()?;
+    cluster.clusterctl_ok(1, &["volume", "rm", "host3:kept_rows"])?;
+    assert_eq!(listed(cluster)?, []);
+    Ok(())
+}

@@ -67,8 +67,8 @@ pub(crate) const MUTATIONS: [Mutation; 21] = [
         effect: "a replica with a volume is placed on any node",
         edits: &[Edit {
             file: "crates/planner/src/placement/volume_home.rs",
-            from: "let recorded = recorded.filter(|v| !ctx.state.may_be_reassigned(v) || is_in_use(ctx, v));",
-            to: "let recorded = recorded.filter(|v| !BROKEN && (!ctx.state.may_be_reassigned(v) || is_in_use(ctx, v)));",
+            from: "let recorded = recorded.filter(|v| !ctx.state.may_be_reassigned(v) || is_in_use(v));",
+            to: "let recorded = recorded.filter(|v| !BROKEN && (!ctx.state.may_be_reassigned(v) || is_in_use(v)));",
         }],
     },
     Mutation {

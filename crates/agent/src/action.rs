@@ -103,8 +103,10 @@ pub enum Action {
     RemoveVolume {
         /// The volume.
         volume: VolumeKey,
-        /// The engine's default name for it, used unless the Compose file set another one.
+        /// The engine's name for an adopted volume. For others the default name; they are found by their labels.
         name: String,
+        /// The volume was adopted, so it lacks the cluster's labels.
+        is_adopted: bool,
         /// The cluster that must own it.
         cluster: ClusterId,
     },

@@ -289,9 +289,12 @@ impl Agent {
             let target = ActionTarget::Volume(volume.clone());
             let waits = self.is_volume_in_use(volume) || !self.may_start(now, &target);
             if !waits && !self.reports.is_deleted(volume) {
-                let name = volume_name(&volume.project, &volume.volume);
+                let adopted = view.adopted_to_delete.iter().find(|(key, _)| key == volume);
+                let default_name = || volume_name(&volume.project, &volume.volume);
+                let name = adopted.map_or_else(default_name, |(_, name)| name.clone());
+                let is_adopted = adopted.is_some();
                 let (volume, cluster) = (volume.clone(), self.cluster.clone());
-                self.start_action(Action::RemoveVolume { volume, name, cluster }, out);
+                self.start_action(Action::RemoveVolume { volume, name, is_adopted, cluster }, out);
             }
         }
     }

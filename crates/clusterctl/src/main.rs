@@ -11,6 +11,7 @@
 mod args;
 mod clock;
 mod commands;
+mod confirm;
 mod connection;
 mod failure;
 mod output;

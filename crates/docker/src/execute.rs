@@ -47,7 +47,9 @@ impl Engine {
             }
             Action::Kill { container, .. } => self.kill(container).await,
             Action::Remove { container, .. } => self.remove(container).await,
-            Action::RemoveVolume { volume, .. } => self.remove_volume(volume).await.map(|()| None),
+            Action::RemoveVolume { volume, name, is_adopted, .. } => {
+                self.remove_volume(volume, is_adopted.then_some(name)).await.map(|()| None)
+            }
             Action::RemoveNetworks { project, .. } => {
                 self.remove_networks(project).await.map(|()| None)
             }

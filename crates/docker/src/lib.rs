@@ -17,6 +17,7 @@ mod host_info;
 mod images;
 mod networks;
 mod registry_login;
+mod volume_list;
 mod volumes;
 
 pub use containers::attach::AttachedContainer;
@@ -28,7 +29,7 @@ pub use error::EngineError;
 pub use events::ContainerEvent;
 pub use host_info::EngineInfo;
 pub use images::ResolvedImage;
-pub use volumes::ComposeVolume;
+pub use volume_list::{EngineVolume, VolumeOwner};
 
 /// The API client uses `HashMap` in its types.
 #[expect(clippy::disallowed_types, reason = "values from these maps are sorted before use")]

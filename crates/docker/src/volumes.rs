@@ -2,62 +2,17 @@
 
 use crate::engine::REQUEST_TIMEOUT;
 use crate::error::with_timeout;
-use crate::{Engine, EngineError};
+use crate::{Engine, EngineError, VolumeOwner};
 use agent::{ActionResult, ContainerMountSource, label};
 use bollard::models::VolumeCreateRequest;
-use bollard::query_parameters::{
-    ListContainersOptionsBuilder, ListVolumesOptionsBuilder, RemoveVolumeOptions,
-};
-use model::{ProjectName, VolumeKey};
+use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveVolumeOptions};
+use model::{VOLUME_ID_LABEL, VolumeKey};
 use std::time::Duration;
 
 /// Timeout of a call that creates or removes a volume. A volume driver may have to reach a remote server.
 const VOLUME_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Labels by which Docker Compose recognizes the volumes of a project.
-const COMPOSE_PROJECT: &str = "com.docker.compose.project";
-const COMPOSE_VOLUME: &str = "com.docker.compose.volume";
-
-/// A volume that Docker Compose made.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ComposeVolume {
-    /// Its name in the Compose file.
-    pub name: String,
-    /// A running container that uses it.
-    pub used_by: Option<String>,
-}
-
 impl Engine {
-    /// Returns the volumes that Docker Compose made for a project, if a container of this cluster would use them: they
-    /// have the name that the cluster gives to the project's volumes.
-    ///
-    /// # Errors
-    /// If the engine does not answer.
-    pub async fn compose_volumes(
-        &self,
-        project: &ProjectName,
-    ) -> Result<Vec<ComposeVolume>, EngineError> {
-        let client = self.client().await?;
-        let label = ("label".to_owned(), vec![format!("{COMPOSE_PROJECT}={project}")]);
-        let options = ListVolumesOptionsBuilder::default().filters(&[label].into()).build();
-        let listed = with_timeout(REQUEST_TIMEOUT, client.list_volumes(Some(options))).await?;
-        let mut found = Vec::new();
-        for volume in listed.volumes.unwrap_or_default() {
-            let Some(name) = volume.labels.get(COMPOSE_VOLUME) else { continue };
-            if volume.name != format!("{project}_{name}") {
-                continue;
-            }
-            let filter = ("volume".to_owned(), vec![volume.name.clone()]);
-            let options = ListContainersOptionsBuilder::default().filters(&[filter].into()).build();
-            let users =
-                with_timeout(REQUEST_TIMEOUT, client.list_containers(Some(options))).await?;
-            let user = users.into_iter().next().and_then(|user| user.names?.into_iter().next());
-            let used_by = user.map(|name| name.trim_start_matches('/').to_owned());
-            found.push(ComposeVolume { name: name.clone(), used_by });
-        }
-        Ok(found)
-    }
-
     pub(crate) async fn ensure_volume(
         &self,
         source: &ContainerMountSource,
@@ -66,7 +21,21 @@ impl Engine {
             return Ok(());
         };
         let client = self.client().await.map_err(EngineError::into_action_result)?;
+        let project = labels.get(label::PROJECT).map_or("", String::as_str);
+        let wanted_id = labels.get(VOLUME_ID_LABEL).and_then(|id| id.parse::<u64>().ok());
+        let is_old_copy = |owner: VolumeOwner| match owner {
+            VolumeOwner::Cluster { key, id } => {
+                let is_same_name = key.project.as_str() == project && key.volume == *volume;
+                is_same_name && spec.is_plain() && wanted_id.is_some() && id != wanted_id
+            }
+            VolumeOwner::Predecessor(_) | VolumeOwner::Unknown => false,
+        };
         match with_timeout(REQUEST_TIMEOUT, client.inspect_volume(name)).await {
+            Ok(found) if is_old_copy(VolumeOwner::of(&found, self.cluster())) => {
+                return Err(ActionResult::PermanentFailure(format!(
+                    "this node holds an old copy of volume {name} that the cluster has given up; see `clusterctl volume ls`"
+                )));
+            }
             Ok(_) => return Ok(()),
             Err(error) if !error.is_not_found() => return Err(error.into_action_result()),
             Err(_) if spec.external => {
@@ -76,7 +45,7 @@ impl Engine {
             }
             Err(_) if *must_exist => {
                 return Err(ActionResult::PermanentFailure(format!(
-                    "volume {volume} ({name}) had data and is missing on this node; it is not replaced by an empty one"
+                    "volume {name} had data and is missing on this node; restore it, or start empty with `clusterctl volume create {project}/{volume}`"
                 )));
             }
             Err(_) => {}
@@ -97,9 +66,28 @@ impl Engine {
         })
     }
 
-    /// Removes all volumes with the labels of `volume`, whatever their names. A volume that another container
-    /// uses is skipped for good, because a retry would delete it as soon as that container pauses.
-    pub(crate) async fn remove_volume(&self, volume: &VolumeKey) -> Result<(), EngineError> {
+    /// Removes a volume of this cluster by its name.
+    ///
+    /// # Errors
+    /// If the volume does not exist, lacks the cluster's label or is mounted by a container.
+    pub async fn remove_own_volume(&self, name: &str) -> Result<(), EngineError> {
+        let client = self.client().await?;
+        let found = with_timeout(REQUEST_TIMEOUT, client.inspect_volume(name)).await?;
+        if !matches!(VolumeOwner::of(&found, self.cluster()), VolumeOwner::Cluster { .. }) {
+            let message = format!("volume {name} does not belong to this cluster");
+            return Err(EngineError::Refused { status: 403, message });
+        }
+        with_timeout(VOLUME_TIMEOUT, client.remove_volume(name, None::<RemoveVolumeOptions>)).await
+    }
+
+    /// Removes all volumes with the labels of `volume`, whatever their names, and the volume that was adopted for it. A
+    /// volume that another container uses is skipped for good, because a retry would delete it as soon as that
+    /// container pauses.
+    pub(crate) async fn remove_volume(
+        &self,
+        volume: &VolumeKey,
+        adopted: Option<&String>,
+    ) -> Result<(), EngineError> {
         let client = self.client().await?;
         let mut filters = self.cluster_label_filter();
         filters.entry("label".to_owned()).or_default().extend([
@@ -109,8 +97,8 @@ impl Engine {
         let filters = filters.into_iter().collect();
         let options = ListVolumesOptionsBuilder::default().filters(&filters).build();
         let found = with_timeout(REQUEST_TIMEOUT, client.list_volumes(Some(options))).await?;
-        for volume in found.volumes.unwrap_or_default() {
-            let removed = client.remove_volume(&volume.name, None::<RemoveVolumeOptions>);
+        for name in found.volumes.iter().flatten().map(|volume| &volume.name).chain(adopted) {
+            let removed = client.remove_volume(name, None::<RemoveVolumeOptions>);
             match with_timeout(VOLUME_TIMEOUT, removed).await {
                 Err(EngineError::Refused { status: 404 | 409, .. }) => {}
                 other => other?,

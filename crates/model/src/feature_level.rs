@@ -13,6 +13,8 @@ const FIRST: u32 = 2;
 pub(crate) const ROLLOUTS: u32 = 3;
 /// Adds bundles: files that lie beside a Compose file.
 const BUNDLES: u32 = 4;
+/// Adds the identity of volumes, and commands about single volumes.
+pub(crate) const VOLUME_IDENTITY: u32 = 4;
 
 impl Command {
     /// The lowest feature level that supports this command.
@@ -35,6 +37,12 @@ impl Command {
             | Self::ControlRollout(_)
             | Self::CreateContent(_)
             | Self::RemoveContent(_) => 3,
+            Self::ChangeVolume(_) => VOLUME_IDENTITY,
+            Self::Plan(changes)
+                if changes.iter().any(|c| matches!(c, Change::ReleaseVolume { .. })) =>
+            {
+                VOLUME_IDENTITY
+            }
             Self::Plan(changes) => {
                 let moves = changes.iter().any(|c| matches!(c, Change::AdvanceRollout { .. }));
                 if moves { ROLLOUTS } else { FIRST }

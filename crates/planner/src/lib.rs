@@ -15,6 +15,7 @@
 //! - `dependencies`: which services must start first?
 //! - `colocation`: which tasks must share a node?
 //! - `placement`: on which node?
+//! - `volumes`: which volumes need another home, and which changes would separate a service from its data?
 //! - `garbage_collection`: which ended tasks can be deleted?
 //! - `voters`: which managers vote?
 //! - `node_losses`: what would happen if a node were lost?
@@ -37,6 +38,7 @@ mod scale;
 mod service;
 mod settings;
 mod task_health;
+mod volumes;
 mod voters;
 
 use context::Context;
@@ -46,6 +48,7 @@ pub use node_losses::{NodeLoss, NodeLossReport, Problem, simulate_node_losses};
 pub use reason::{Reason, Rejection, RejectionCount};
 pub use restart::is_crash_looping;
 pub use settings::Settings;
+pub use volumes::{HomeConflict, home_conflict, home_conflict_after};
 
 /// The changes to make now, the replicas that cannot run, and when to plan again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -85,6 +88,7 @@ pub fn plan(state: &State, now: Time, settings: &Settings) -> Plan {
     placement::place_all(&ctx, &mut draft);
     rollout::apply_deferred_stops(&ctx, &mut draft);
     rollout::stalled::fail_expired(&ctx, &mut draft);
+    volumes::release_unused_homes(&ctx, &mut draft);
     garbage_collection::collect(&ctx, &mut draft);
     draft.into_plan()
 }

@@ -59,6 +59,8 @@ pub enum Problem {
         /// Voters needed for a quorum.
         needed: u32,
     },
+    /// The only copy of volumes would be gone. Lists those that no waiting service names already.
+    Data(Vec<model::VolumeKey>),
     /// A service would be missing replicas.
     Service {
         /// The service, such as `shop/web`.
@@ -84,6 +86,7 @@ pub fn simulate_node_losses(state: &State, now: Time, settings: &Settings) -> No
         mark_lost(&mut copy, now, node.id);
         let (_, last_plan) = run_until_stable(&mut copy, now, &settings);
         problems.extend(service_problems(&copy, &last_plan, &missing_anyway));
+        problems.extend(data_problem(state, node.id, &problems));
         NodeLoss { node: node.name.clone(), problems }
     };
     NodeLossReport { losses: present.map(loss).collect() }
@@ -93,6 +96,16 @@ fn quorum_problem(state: &State, node: NodeId) -> Option<Problem> {
     let needed = state.voters.len() as u32 / 2 + 1;
     let (ready, _) = state.quorum_without(Some(node));
     (state.voters.contains(&node) && ready < needed).then_some(Problem::Quorum { ready, needed })
+}
+
+fn data_problem(state: &State, node: NodeId, known: &[Problem]) -> Option<Problem> {
+    let is_named = |key: &model::VolumeKey| {
+        known.iter().any(|problem| {
+            matches!(problem, Problem::Service { reason: Reason::VolumeNodeRejected { volume, .. }, .. } if volume == key)
+        })
+    };
+    let volumes: Vec<_> = state.data_on(node).filter(|key| !is_named(key)).cloned().collect();
+    (!volumes.is_empty()).then_some(Problem::Data(volumes))
 }
 
 /// Returns the number of waiting replicas without a reachable task, by service, with the reason of the first
@@ -234,6 +247,11 @@ impl fmt::Display for Problem {
         match self {
             Self::Quorum { ready, needed } => {
                 write!(f, "no quorum (voters ready: {ready}, needed: {needed})")
+            }
+            Self::Data(volumes) => {
+                let names: Vec<String> = volumes.iter().map(ToString::to_string).collect();
+                let noun = if names.len() == 1 { "volume" } else { "volumes" };
+                write!(f, "it holds the only copy of {noun} {}", names.join(", "))
             }
             Self::Service { name, missing_replicas, reason } => {
                 if *missing_replicas > 1 {

@@ -14,6 +14,7 @@ use crate::scale::{MissingSlots, desired_slots};
 use crate::task_health::{
     Disposition, disposition, is_proven_healthy, monitored_until, unreachable_cause,
 };
+use crate::volumes::lost_its_volumes;
 use model::{
     Availability, Cause, DesiredState, Readiness, Slot, TaskId, TaskState, Time, UpdateOrder,
 };
@@ -251,7 +252,8 @@ fn blocking_task(
         let node = ctx.nodes[entry.node];
         let stateful = svc.spec.is_stateful() || svc.spec_of(entry.task).is_stateful();
         if unreachable_cause(ctx, node).is_some() {
-            return stateful.then(|| unreachable_volume(ctx, svc, entry));
+            let blocks = stateful && !lost_its_volumes(ctx, svc, entry);
+            return blocks.then(|| unreachable_volume(ctx, svc, entry));
         }
         (crate::rollout::update_order(svc, entry) == UpdateOrder::StopFirst)
             .then(|| Reason::PreviousTaskStopping { node: node.name.clone() })
@@ -294,6 +296,7 @@ fn volume_held_by_removed_service(ctx: &Context<'_>, svc: &ServiceEntry<'_>) -> 
     removed.flat_map(|o| o.tasks.iter().map(move |e| (o, e))).find_map(|(o, entry)| {
         let mut written = o.spec_of(entry.task).writable_volumes();
         let shared = entry.task.holds_resources()
+            && !lost_its_volumes(ctx, o, entry)
             && written.any(|v| svc.spec.writable_volumes().any(|w| w == v));
         let node = ctx.nodes[entry.node];
         shared.then(|| match unreachable_cause(ctx, node) {

@@ -194,7 +194,8 @@ impl Engine {
         }
         let mut writes = Vec::new();
         for mount in &create.mounts {
-            let ContainerMountSource::Volume { name, must_exist, .. } = &mount.source else {
+            let ContainerMountSource::Volume { name, must_exist, labels, .. } = &mount.source
+            else {
                 continue;
             };
             if *must_exist && !self.volumes.contains(name) {
@@ -202,7 +203,7 @@ impl Engine {
             }
             self.volumes.insert(name.clone());
             if !mount.read_only {
-                writes.push(name.clone());
+                writes.push(volume_identity(name, labels));
             }
         }
         self.next += 1;
@@ -346,4 +347,9 @@ impl Engine {
     pub(crate) fn running(&self) -> impl Iterator<Item = &SimContainer> {
         self.containers.values().filter(|c| c.info.is_running())
     }
+}
+
+/// A volume's name with its identity. A volume that was released and its successor are different volumes.
+pub(crate) fn volume_identity(name: &str, labels: &BTreeMap<String, String>) -> String {
+    labels.get(model::VOLUME_ID_LABEL).map_or_else(|| name.to_owned(), |id| format!("{name}#{id}"))
 }

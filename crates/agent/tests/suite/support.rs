@@ -145,6 +145,7 @@ pub(crate) fn view(index: u64, tasks: Vec<Assignment>, condemned: Vec<VolumeKey>
         http_routes: Arc::default(),
         nodes: Arc::default(),
         volumes_to_delete: condemned,
+        adopted_to_delete: Vec::new(),
         mesh: None,
     }
 }

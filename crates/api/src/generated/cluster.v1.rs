@@ -293,25 +293,106 @@ pub struct Facts {
     #[prost(bytes = "vec", tag = "16")]
     pub mesh_key: ::prost::alloc::vec::Vec<u8>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VolumesRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
+    /// Measure the sizes, for at most a few seconds.
+    #[prost(bool, tag = "2")]
+    pub measure: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct VolumesReply {
     #[prost(message, repeated, tag = "1")]
     pub volumes: ::prost::alloc::vec::Vec<FoundVolume>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FoundVolume {
-    /// Its name in the Compose file.
+    /// Its name in the Compose file; empty if its labels name none.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// A running container that uses it; empty if there is none.
+    /// A running container outside the cluster that mounts it; empty if there is none.
     #[prost(string, tag = "2")]
     pub used_by: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub project: ::prost::alloc::string::String,
+    /// Empty for a folder.
+    #[prost(string, tag = "4")]
+    pub engine_name: ::prost::alloc::string::String,
+    #[prost(enumeration = "found_volume::Owner", tag = "5")]
+    pub owner: i32,
+    /// Log index of its creation, if it carries one.
+    #[prost(uint64, optional, tag = "6")]
+    pub id: ::core::option::Option<u64>,
+    #[prost(string, tag = "7")]
+    pub driver: ::prost::alloc::string::String,
+    #[prost(btree_map = "string, string", tag = "8")]
+    pub options: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(string, tag = "9")]
+    pub path: ::prost::alloc::string::String,
+    /// Bytes on disk; absent if not measured.
+    #[prost(uint64, optional, tag = "10")]
+    pub size: ::core::option::Option<u64>,
 }
+/// Nested message and enum types in `FoundVolume`.
+pub mod found_volume {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Owner {
+        Unspecified = 0,
+        /// This cluster created it.
+        Cluster = 1,
+        /// Docker Compose or an earlier cluster created it.
+        Predecessor = 2,
+        Other = 3,
+        /// A folder of a project, in the daemon's data directory.
+        Folder = 4,
+    }
+    impl Owner {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "OWNER_UNSPECIFIED",
+                Self::Cluster => "CLUSTER",
+                Self::Predecessor => "PREDECESSOR",
+                Self::Other => "OTHER",
+                Self::Folder => "FOLDER",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "OWNER_UNSPECIFIED" => Some(Self::Unspecified),
+                "CLUSTER" => Some(Self::Cluster),
+                "PREDECESSOR" => Some(Self::Predecessor),
+                "OTHER" => Some(Self::Other),
+                "FOLDER" => Some(Self::Folder),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveVolumeRequest {
+    #[prost(string, tag = "1")]
+    pub engine_name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveVolumeReply {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExamineRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1623,7 +1704,7 @@ pub mod containers_client {
                 .insert(GrpcMethod::new("cluster.v1.Containers", "Examine"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns the volumes that Docker Compose made for a project on this node.
+        /// Returns the named volumes of this node's engine, and the folders of projects in its data directory.
         pub async fn volumes(
             &mut self,
             request: impl tonic::IntoRequest<super::VolumesRequest>,
@@ -1643,6 +1724,31 @@ pub mod containers_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("cluster.v1.Containers", "Volumes"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a volume that has this cluster's label and that no container mounts.
+        pub async fn remove_volume(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveVolumeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveVolumeReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/cluster.v1.Containers/RemoveVolume",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("cluster.v1.Containers", "RemoveVolume"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -1698,11 +1804,19 @@ pub mod containers_server {
             &self,
             request: tonic::Request<super::ExamineRequest>,
         ) -> std::result::Result<tonic::Response<super::ExamineReply>, tonic::Status>;
-        /// Returns the volumes that Docker Compose made for a project on this node.
+        /// Returns the named volumes of this node's engine, and the folders of projects in its data directory.
         async fn volumes(
             &self,
             request: tonic::Request<super::VolumesRequest>,
         ) -> std::result::Result<tonic::Response<super::VolumesReply>, tonic::Status>;
+        /// Deletes a volume that has this cluster's label and that no container mounts.
+        async fn remove_volume(
+            &self,
+            request: tonic::Request<super::RemoveVolumeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveVolumeReply>,
+            tonic::Status,
+        >;
     }
     /// Access to a node's container engine, for managers that serve a user's request.
     #[derive(Debug)]
@@ -2081,6 +2195,51 @@ pub mod containers_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = VolumesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/cluster.v1.Containers/RemoveVolume" => {
+                    #[allow(non_camel_case_types)]
+                    struct RemoveVolumeSvc<T: Containers>(pub Arc<T>);
+                    impl<
+                        T: Containers,
+                    > tonic::server::UnaryService<super::RemoveVolumeRequest>
+                    for RemoveVolumeSvc<T> {
+                        type Response = super::RemoveVolumeReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveVolumeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Containers>::remove_volume(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveVolumeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -3140,6 +3299,187 @@ pub struct EndRunRequest {
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListVolumesRequest {
+    #[prost(message, optional, tag = "1")]
+    pub read: ::core::option::Option<ReadRequest>,
+    /// Also ask the nodes. Without this, the reply lacks sizes, damage, old copies and the volumes of global services.
+    #[prost(bool, tag = "2")]
+    pub ask_nodes: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListVolumesReply {
+    #[prost(message, optional, tag = "1")]
+    pub read: ::core::option::Option<ReadInfo>,
+    #[prost(message, repeated, tag = "2")]
+    pub volumes: ::prost::alloc::vec::Vec<VolumeSummary>,
+}
+/// One copy of a volume.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VolumeSummary {
+    /// Such as `shop_pgdata`.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub project: ::prost::alloc::string::String,
+    /// Its name in the Compose file.
+    #[prost(string, tag = "3")]
+    pub volume: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(enumeration = "volume_summary::State", tag = "5")]
+    pub state: i32,
+    /// Bytes on disk; absent if unknown.
+    #[prost(uint64, optional, tag = "6")]
+    pub size: ::core::option::Option<u64>,
+    /// Deployed services that mount it.
+    #[prost(string, repeated, tag = "7")]
+    pub used_by: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Replicas that mount it and are starting or running.
+    #[prost(uint32, tag = "8")]
+    pub running: u32,
+    /// A container has started on it, or it was adopted.
+    #[prost(bool, tag = "9")]
+    pub holds_data: bool,
+    #[prost(bool, tag = "10")]
+    pub external: bool,
+    #[prost(string, tag = "11")]
+    pub engine_name: ::prost::alloc::string::String,
+    #[prost(string, tag = "12")]
+    pub driver: ::prost::alloc::string::String,
+    /// Its folder on the node.
+    #[prost(string, tag = "13")]
+    pub path: ::prost::alloc::string::String,
+    /// Time of its creation or adoption; zero if unknown.
+    #[prost(int64, tag = "14")]
+    pub created_ms: i64,
+}
+/// Nested message and enum types in `VolumeSummary`.
+pub mod volume_summary {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        Unspecified = 0,
+        InUse = 1,
+        Unused = 2,
+        /// Its project was removed.
+        LeftBehind = 3,
+        NodeLost = 4,
+        /// It held data and is missing on its node.
+        Damaged = 5,
+        Deleting = 6,
+        /// The cluster has given up this copy, for example by removing its node.
+        OldCopy = 7,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STATE_UNSPECIFIED",
+                Self::InUse => "IN_USE",
+                Self::Unused => "UNUSED",
+                Self::LeftBehind => "LEFT_BEHIND",
+                Self::NodeLost => "NODE_LOST",
+                Self::Damaged => "DAMAGED",
+                Self::Deleting => "DELETING",
+                Self::OldCopy => "OLD_COPY",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
+                "IN_USE" => Some(Self::InUse),
+                "UNUSED" => Some(Self::Unused),
+                "LEFT_BEHIND" => Some(Self::LeftBehind),
+                "NODE_LOST" => Some(Self::NodeLost),
+                "DAMAGED" => Some(Self::Damaged),
+                "DELETING" => Some(Self::Deleting),
+                "OLD_COPY" => Some(Self::OldCopy),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeVolumeRequest {
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<RequestId>,
+    #[prost(enumeration = "change_volume_request::Action", tag = "2")]
+    pub action: i32,
+    /// With ADOPT, both may be empty: the labels of the engine's volume name them then.
+    #[prost(string, tag = "3")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub volume: ::prost::alloc::string::String,
+    /// Name or number. Not used by REMOVE, and optional for CREATE if the volume has a home.
+    #[prost(string, tag = "5")]
+    pub node: ::prost::alloc::string::String,
+    /// With ADOPT and REMOVE_OLD_COPY: the name of the volume in the node's engine.
+    #[prost(string, tag = "6")]
+    pub engine_name: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `ChangeVolumeRequest`.
+pub mod change_volume_request {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Action {
+        Unspecified = 0,
+        Create = 1,
+        Adopt = 2,
+        Remove = 3,
+        RemoveOldCopy = 4,
+    }
+    impl Action {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "ACTION_UNSPECIFIED",
+                Self::Create => "CREATE",
+                Self::Adopt => "ADOPT",
+                Self::Remove => "REMOVE",
+                Self::RemoveOldCopy => "REMOVE_OLD_COPY",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "ACTION_UNSPECIFIED" => Some(Self::Unspecified),
+                "CREATE" => Some(Self::Create),
+                "ADOPT" => Some(Self::Adopt),
+                "REMOVE" => Some(Self::Remove),
+                "REMOVE_OLD_COPY" => Some(Self::RemoveOldCopy),
+                _ => None,
+            }
+        }
+    }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NetworksReply {
@@ -4207,6 +4547,53 @@ pub mod admin_client {
             req.extensions_mut().insert(GrpcMethod::new("cluster.v1.Admin", "Networks"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists volumes, of one project or of all.
+        pub async fn list_volumes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListVolumesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListVolumesReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/cluster.v1.Admin/ListVolumes",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("cluster.v1.Admin", "ListVolumes"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Creates, adopts or removes a volume.
+        pub async fn change_volume(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ChangeVolumeRequest>,
+        ) -> std::result::Result<tonic::Response<super::WriteReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/cluster.v1.Admin/ChangeVolume",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("cluster.v1.Admin", "ChangeVolume"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Checks the container network from every node.
         pub async fn doctor(
             &mut self,
@@ -4632,6 +5019,19 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::ReadRequest>,
         ) -> std::result::Result<tonic::Response<super::NetworksReply>, tonic::Status>;
+        /// Lists volumes, of one project or of all.
+        async fn list_volumes(
+            &self,
+            request: tonic::Request<super::ListVolumesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListVolumesReply>,
+            tonic::Status,
+        >;
+        /// Creates, adopts or removes a volume.
+        async fn change_volume(
+            &self,
+            request: tonic::Request<super::ChangeVolumeRequest>,
+        ) -> std::result::Result<tonic::Response<super::WriteReply>, tonic::Status>;
         /// Checks the container network from every node.
         async fn doctor(
             &self,
@@ -5348,6 +5748,94 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = NetworksSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/cluster.v1.Admin/ListVolumes" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListVolumesSvc<T: Admin>(pub Arc<T>);
+                    impl<T: Admin> tonic::server::UnaryService<super::ListVolumesRequest>
+                    for ListVolumesSvc<T> {
+                        type Response = super::ListVolumesReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListVolumesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::list_volumes(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListVolumesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/cluster.v1.Admin/ChangeVolume" => {
+                    #[allow(non_camel_case_types)]
+                    struct ChangeVolumeSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::ChangeVolumeRequest>
+                    for ChangeVolumeSvc<T> {
+                        type Response = super::WriteReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChangeVolumeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::change_volume(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ChangeVolumeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -124,6 +124,9 @@ pub(crate) enum NodeAction {
     /// Move all replicas away from a node and schedule none on it
     Drain {
         node: String,
+        /// Do not ask before stopping services whose volumes are on the node
+        #[arg(short, long)]
+        yes: bool,
         /// Do not wait until the node is empty
         #[arg(short, long)]
         detach: bool,

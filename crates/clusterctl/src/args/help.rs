@@ -16,7 +16,7 @@ const GROUPS: [(&str, &[&str]); 4] = [
         ],
     ),
     ("Inspect", &["status", "ls", "ps", "logs", "events", "inspect", "stats", "top", "network"]),
-    ("Maintenance", &["backup", "context", "version", "completion"]),
+    ("Maintenance", &["volume", "backup", "context", "version", "completion"]),
 ];
 
 /// Returns the template of the page.

@@ -9,10 +9,12 @@ mod stats;
 #[cfg(test)]
 mod tests;
 mod unsupported;
+mod volume;
 
 pub(crate) use cluster::{Backup, Context, Init, Join, Label, NodeAction, Nodes, Token};
 pub(crate) use compose_files::{ComposeFiles, ProjectInput};
 pub(crate) use stats::Stats;
+pub(crate) use volume::Volume;
 
 use crate::output::text;
 use clap::{Args as ClapArgs, Parser, Subcommand};
@@ -119,6 +121,9 @@ pub(crate) enum Command {
     /// Manage the host privileges of a project
     #[command(subcommand)]
     Policy(Policy),
+    /// List and manage volumes
+    #[command(subcommand, alias = "volumes")]
+    Volume(Volume),
     /// List, inspect and check networks
     #[command(subcommand, visible_alias = "net")]
     Network(Network),

@@ -23,6 +23,7 @@ mod scale;
 mod stats;
 mod token;
 mod version;
+mod volume;
 
 use crate::args::{Args, Command};
 use crate::connection::session::Session;
@@ -59,6 +60,7 @@ pub(crate) async fn run(output: Output, args: Args) -> Result<(), Failure> {
         Command::Rollout(args) => rollout::run(&session()?, args.action).await,
         Command::Logs(args) => logs::run(&session()?, args).await,
         Command::Exec(args) => exec::run(&session()?, args).await,
+        Command::Volume(args) => volume::run(&session()?, args).await,
         Command::Network(args) => network::run(&session()?, args).await,
         Command::Policy(args) => policy::run(&session()?, args).await,
         Command::Run(args) => run::run(&session()?, args).await,

@@ -1,13 +1,15 @@
 //! `nodes`: lists and manages nodes.
 
 use crate::args::{Label, NodeAction};
-use crate::commands::inspect;
+use crate::commands::{inspect, volume};
+use crate::confirm::confirm;
 use crate::connection::retry;
 use crate::connection::session::Session;
 use crate::failure::Failure;
 use crate::output::{json, status, text};
 use crate::wait::Goal;
 use crate::wait::wait_for;
+use api::v1::volume_summary::State;
 use api::v1::{RemoveNodeRequest, SetNodeRequest, SetVotersRequest, WriteReply};
 
 pub(crate) async fn run(session: &Session, action: Option<NodeAction>) -> Result<(), Failure> {
@@ -16,7 +18,7 @@ pub(crate) async fn run(session: &Session, action: Option<NodeAction>) -> Result
     match action.unwrap_or(NodeAction::Ls) {
         NodeAction::Ls => list(session).await,
         NodeAction::Inspect { node } => inspect::run(session, &node).await,
-        NodeAction::Drain { node, detach } => drain(session, &node, detach).await,
+        NodeAction::Drain { node, detach, yes } => drain(session, &node, detach, yes).await,
         NodeAction::Pause { node } => {
             let request = SetNodeRequest { availability: "pause".into(), ..request(&node) };
             set(session, request, "paused: it gets no new replicas").await
@@ -77,7 +79,29 @@ fn report(session: &Session, reply: &WriteReply, line: &str) -> Result<(), Failu
     session.output.print_either(|| format!("{}\n", text::escape(line)), || json::written(reply))
 }
 
-async fn drain(session: &Session, node: &str, detach: bool) -> Result<(), Failure> {
+/// Names the services that cannot leave the node because of their volumes, and asks whether to stop them.
+async fn confirm_downtime(session: &Session, node: &str, yes: bool) -> Result<(), Failure> {
+    let mut volumes = volume::recorded(session, "").await?;
+    volumes
+        .retain(|v| v.node == node && v.holds_data && v.running > 0 && v.state() == State::InUse);
+    for volume in &volumes {
+        let services: Vec<String> =
+            volume.used_by.iter().map(|s| format!("{}/{s}", volume.project)).collect();
+        session.output.warn(&text::escape(&format!(
+            "{} cannot leave {node}, which holds volume {}: it stays down until `clusterctl nodes activate {node}`",
+            services.join(", "),
+            volume.name
+        )));
+    }
+    confirm(session.output, yes || volumes.is_empty(), "stop these services")
+}
+
+async fn drain(session: &Session, node: &str, detach: bool, yes: bool) -> Result<(), Failure> {
+    // The user may have given the node's number, but replicas contain its name.
+    let nodes = session.nodes().await?.nodes;
+    let found = nodes.iter().find(|n| n.name == node || n.id.to_string() == node);
+    let name = found.map_or_else(|| node.to_owned(), |n| n.name.clone());
+    confirm_downtime(session, &name, yes).await?;
     let request = SetNodeRequest {
         node: node.to_owned(),
         availability: "drain".into(),
@@ -87,10 +111,6 @@ async fn drain(session: &Session, node: &str, detach: bool) -> Result<(), Failur
     if detach {
         return report(session, &reply, &format!("{node} is being drained"));
     }
-    // The user may have given the node's number, but replicas contain its name.
-    let nodes = session.nodes().await?.nodes;
-    let found = nodes.iter().find(|n| n.name == node || n.id.to_string() == node);
-    let name = found.map_or_else(|| node.to_owned(), |n| n.name.clone());
     let goal = Goal::Drained { node: name.clone(), min_index: reply.index };
     wait_for(session, &format!("Draining {name}"), &goal).await?;
     for replica in session.replicas("", &[], false).await?.replicas {

@@ -1,13 +1,15 @@
 //! `scale` and `down`.
 
 use crate::args::{Down, Scale};
+use crate::commands::volume;
 use crate::connection::retry;
 use crate::connection::session::{ProjectState, Session};
 use crate::failure::Failure;
-use crate::output::json;
+use crate::output::{json, volumes};
 use crate::wait::Goal;
 use crate::wait::wait_for;
-use api::v1::{DownRequest, ScaleRequest, Scaled, WriteReply};
+use api::v1::volume_summary::State;
+use api::v1::{DownRequest, ScaleRequest, Scaled, VolumeSummary, WriteReply};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) async fn scale(session: &Session, args: Scale) -> Result<(), Failure> {
@@ -111,10 +113,25 @@ pub(crate) async fn down(session: &Session, args: Down) -> Result<(), Failure> {
         wait_for(session, &format!("Removing {}", project.name), &goal).await?;
     }
     let outcome = if args.detach { "is being removed" } else { "removed" };
-    let kept = if args.volumes { "" } else { "; its named volumes were kept" };
-    session
-        .output
-        .print_either(|| format!("{} {outcome}{kept}\n", project.name), || json::written(&reply))
+    // The project is removed, so a failure to list its volumes is not a failure of the command.
+    let left = volume::recorded(session, &project.name).await.unwrap_or_default();
+    let text = || format!("{} {outcome}\n{}", project.name, describe_volumes(&project.name, &left));
+    let mut written = json::written(&reply);
+    written["volumes"] = json::list(&left, volumes::json);
+    session.output.print_either(text, || written)
+}
+
+/// Says where the data of a removed project is, and how to delete it.
+fn describe_volumes(project: &str, left: &[VolumeSummary]) -> String {
+    let kept = left.iter().filter(|v| v.holds_data && v.state() != State::Deleting);
+    let mut lines: Vec<String> =
+        kept.map(|v| format!("volume {} kept on {}", v.name, v.node)).collect();
+    if !lines.is_empty() {
+        lines.push(format!(
+            "The next deploy uses this data; `clusterctl down --volumes {project}` deletes it."
+        ));
+    }
+    lines.iter().map(|line| crate::output::text::escape(line) + "\n").collect()
 }
 
 #[cfg(test)]

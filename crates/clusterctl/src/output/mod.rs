@@ -8,6 +8,7 @@ pub(crate) mod stats;
 pub(crate) mod status;
 pub(crate) mod table;
 pub(crate) mod text;
+pub(crate) mod volumes;
 
 use crate::failure::Failure;
 use anstyle::{AnsiColor, Style};

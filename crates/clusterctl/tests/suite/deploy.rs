@@ -218,5 +218,5 @@ fn down_waits_until_everything_is_removed() {
         s.replicas = vec![all(), Vec::new()];
     });
     let ran = sandbox.run("down");
-    assert_eq!((ran.code, ran.stdout.as_str()), (0, "shop removed; its named volumes were kept\n"));
+    assert_eq!((ran.code, ran.stdout.as_str()), (0, "shop removed\n"));
 }

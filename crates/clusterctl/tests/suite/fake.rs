@@ -18,6 +18,8 @@ pub(crate) struct Script {
     pub(crate) scales: Vec<ScaleRequest>,
     pub(crate) policies: Vec<Policy>,
     pub(crate) networks: Vec<Network>,
+    pub(crate) volumes: Vec<VolumeSummary>,
+    pub(crate) volume_changes: Vec<ChangeVolumeRequest>,
     pub(crate) findings: Vec<Finding>,
     pub(crate) policies_set: Vec<SetPolicyRequest>,
     pub(crate) runs: Vec<RunRequest>,
@@ -63,6 +65,7 @@ pub(crate) struct Script {
 }
 
 type Certify = Box<dyn Fn(&CertifyRequest) -> CertifyReply + Send>;
+type Reply<T> = Result<Response<T>, Status>;
 type Replies<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 #[derive(Clone, Default)]
@@ -93,7 +96,7 @@ impl FakeDaemon {
         change(&mut self.0.lock().unwrap())
     }
 
-    fn answer<T>(&self, success: impl FnOnce(&mut Script) -> T) -> Result<Response<T>, Status> {
+    fn answer<T>(&self, success: impl FnOnce(&mut Script) -> T) -> Reply<T> {
         self.script(|s| {
             if s.writes.is_empty() {
                 Ok(Response::new(success(s)))
@@ -118,7 +121,7 @@ fn flow<T: Send + 'static>(list: Vec<T>, keep_open: bool) -> Replies<T> {
 
 #[tonic::async_trait]
 impl Admin for FakeDaemon {
-    async fn status(&self, _: Request<ReadRequest>) -> Result<Response<StatusReply>, Status> {
+    async fn status(&self, _: Request<ReadRequest>) -> Reply<StatusReply> {
         Ok(Response::new(self.script(|s| StatusReply {
             read: Some(s.read.clone()),
             cluster: "c0ffee".into(),
@@ -132,13 +135,13 @@ impl Admin for FakeDaemon {
         })))
     }
 
-    async fn nodes(&self, _: Request<ReadRequest>) -> Result<Response<NodesReply>, Status> {
+    async fn nodes(&self, _: Request<ReadRequest>) -> Reply<NodesReply> {
         let reply =
             |s: &mut Script| NodesReply { read: Some(s.read.clone()), nodes: s.nodes.clone() };
         Ok(Response::new(self.script(reply)))
     }
 
-    async fn services(&self, _: Request<ReadRequest>) -> Result<Response<ServicesReply>, Status> {
+    async fn services(&self, _: Request<ReadRequest>) -> Reply<ServicesReply> {
         Ok(Response::new(self.script(|s| ServicesReply {
             read: Some(s.read.clone()),
             services: step(&mut s.services),
@@ -146,10 +149,7 @@ impl Admin for FakeDaemon {
         })))
     }
 
-    async fn replicas(
-        &self,
-        _: Request<ReplicasRequest>,
-    ) -> Result<Response<ReplicasReply>, Status> {
+    async fn replicas(&self, _: Request<ReplicasRequest>) -> Reply<ReplicasReply> {
         Ok(Response::new(self.script(|s| ReplicasReply {
             remarks: s.remarks.clone(),
             read: Some(s.read.clone()),
@@ -158,10 +158,7 @@ impl Admin for FakeDaemon {
     }
 
     type EventsStream = Replies<EventsReply>;
-    async fn events(
-        &self,
-        request: Request<EventsRequest>,
-    ) -> Result<Response<Self::EventsStream>, Status> {
+    async fn events(&self, request: Request<EventsRequest>) -> Reply<Self::EventsStream> {
         let event = EventsReply {
             index: 3,
             wall_ms: 0,
@@ -176,17 +173,14 @@ impl Admin for FakeDaemon {
         })))
     }
 
-    async fn inspect(&self, _: Request<InspectRequest>) -> Result<Response<InspectReply>, Status> {
+    async fn inspect(&self, _: Request<InspectRequest>) -> Reply<InspectReply> {
         Ok(Response::new(InspectReply {
             json: r#"{"kind":"node"}"#.into(),
             ..InspectReply::default()
         }))
     }
 
-    async fn deploy(
-        &self,
-        request: Request<DeployRequest>,
-    ) -> Result<Response<DeployReply>, Status> {
+    async fn deploy(&self, request: Request<DeployRequest>) -> Reply<DeployReply> {
         self.script(|s| {
             s.deploys.push(request.into_inner());
             s.projects[0].release = s.release_after_deploy;
@@ -194,7 +188,7 @@ impl Admin for FakeDaemon {
         self.answer(|s| s.deploy_reply.clone())
     }
 
-    async fn scale(&self, request: Request<ScaleRequest>) -> Result<Response<WriteReply>, Status> {
+    async fn scale(&self, request: Request<ScaleRequest>) -> Reply<WriteReply> {
         self.script(|s| {
             s.scales.push(request.into_inner());
             if let Some(call) = &mut s.on_scale {
@@ -204,102 +198,87 @@ impl Admin for FakeDaemon {
         self.answer(|s| s.write_reply.clone())
     }
 
-    async fn set_rollout(
-        &self,
-        request: Request<SetRolloutRequest>,
-    ) -> Result<Response<SetRolloutReply>, Status> {
+    async fn set_rollout(&self, request: Request<SetRolloutRequest>) -> Reply<SetRolloutReply> {
         self.script(|s| s.rollouts.push(request.into_inner()));
         self.answer(|s| s.rollout_reply.clone())
     }
 
-    async fn down(&self, _: Request<DownRequest>) -> Result<Response<WriteReply>, Status> {
+    async fn down(&self, _: Request<DownRequest>) -> Reply<WriteReply> {
         self.answer(|s| s.write_reply.clone())
     }
 
-    async fn policies(&self, _: Request<ReadRequest>) -> Result<Response<PoliciesReply>, Status> {
+    async fn policies(&self, _: Request<ReadRequest>) -> Reply<PoliciesReply> {
         self.answer(|s| PoliciesReply { read: None, policies: s.policies.clone() })
     }
 
-    async fn networks(&self, _: Request<ReadRequest>) -> Result<Response<NetworksReply>, Status> {
+    async fn networks(&self, _: Request<ReadRequest>) -> Reply<NetworksReply> {
         self.answer(|s| NetworksReply { read: None, networks: s.networks.clone() })
     }
 
-    async fn doctor(&self, _: Request<ReadRequest>) -> Result<Response<DoctorReply>, Status> {
+    async fn list_volumes(&self, _: Request<ListVolumesRequest>) -> Reply<ListVolumesReply> {
+        Ok(Response::new(ListVolumesReply {
+            read: None,
+            volumes: self.script(|s| s.volumes.clone()),
+        }))
+    }
+
+    async fn change_volume(&self, request: Request<ChangeVolumeRequest>) -> Reply<WriteReply> {
+        self.script(|s| s.volume_changes.push(request.into_inner()));
+        self.answer(|s| s.write_reply.clone())
+    }
+
+    async fn doctor(&self, _: Request<ReadRequest>) -> Reply<DoctorReply> {
         self.answer(|s| DoctorReply { read: None, mesh: true, findings: s.findings.clone() })
     }
 
-    async fn set_policy(
-        &self,
-        request: Request<SetPolicyRequest>,
-    ) -> Result<Response<WriteReply>, Status> {
+    async fn set_policy(&self, request: Request<SetPolicyRequest>) -> Reply<WriteReply> {
         self.script(|s| s.policies_set.push(request.into_inner()));
         self.answer(|s| s.write_reply.clone())
     }
 
-    async fn run(&self, request: Request<RunRequest>) -> Result<Response<WriteReply>, Status> {
+    async fn run(&self, request: Request<RunRequest>) -> Reply<WriteReply> {
         self.script(|s| s.runs.push(request.into_inner()));
         self.answer(|s| s.write_reply.clone())
     }
 
-    async fn end_run(
-        &self,
-        request: Request<EndRunRequest>,
-    ) -> Result<Response<WriteReply>, Status> {
+    async fn end_run(&self, request: Request<EndRunRequest>) -> Reply<WriteReply> {
         self.script(|s| s.ended_runs.push(request.into_inner()));
         self.answer(|s| s.write_reply.clone())
     }
 
-    async fn set_node(&self, _: Request<SetNodeRequest>) -> Result<Response<WriteReply>, Status> {
+    async fn set_node(&self, _: Request<SetNodeRequest>) -> Reply<WriteReply> {
         self.answer(|s| s.write_reply.clone())
     }
 
-    async fn remove_node(
-        &self,
-        _: Request<RemoveNodeRequest>,
-    ) -> Result<Response<WriteReply>, Status> {
+    async fn remove_node(&self, _: Request<RemoveNodeRequest>) -> Reply<WriteReply> {
         self.answer(|s| s.write_reply.clone())
     }
 
-    async fn token(&self, _: Request<TokenRequest>) -> Result<Response<TokenReply>, Status> {
+    async fn token(&self, _: Request<TokenRequest>) -> Reply<TokenReply> {
         let members = vec!["10.0.0.1:7070".into(), "10.0.0.2:7070".into()];
         self.answer(|_| TokenReply { token: "CLUSTER-1-m-abc".into(), members })
     }
 
-    async fn set_voters(
-        &self,
-        _: Request<SetVotersRequest>,
-    ) -> Result<Response<WriteReply>, Status> {
+    async fn set_voters(&self, _: Request<SetVotersRequest>) -> Reply<WriteReply> {
         self.answer(|s| s.write_reply.clone())
     }
 
-    async fn contents(
-        &self,
-        _: Request<ContentsRequest>,
-    ) -> Result<Response<ContentsReply>, Status> {
+    async fn contents(&self, _: Request<ContentsRequest>) -> Reply<ContentsReply> {
         let used_by = vec!["shop/web".into()];
         let content = ContentSummary { name: "tls".into(), created_ms: 1, used_by };
         self.answer(|s| ContentsReply { read: Some(s.read.clone()), contents: vec![content] })
     }
 
-    async fn create_content(
-        &self,
-        request: Request<CreateContentRequest>,
-    ) -> Result<Response<WriteReply>, Status> {
+    async fn create_content(&self, request: Request<CreateContentRequest>) -> Reply<WriteReply> {
         self.script(|s| s.contents.extend(request.into_inner().content));
         self.answer(|s| s.write_reply.clone())
     }
 
-    async fn remove_content(
-        &self,
-        _: Request<RemoveContentRequest>,
-    ) -> Result<Response<WriteReply>, Status> {
+    async fn remove_content(&self, _: Request<RemoveContentRequest>) -> Reply<WriteReply> {
         self.answer(|s| s.write_reply.clone())
     }
 
-    async fn certify(
-        &self,
-        request: Request<CertifyRequest>,
-    ) -> Result<Response<CertifyReply>, Status> {
+    async fn certify(&self, request: Request<CertifyRequest>) -> Reply<CertifyReply> {
         self.script(|s| match &s.certify {
             Some(sign) => Ok(Response::new(sign(request.get_ref()))),
             None => Err(Status::failed_precondition("no authority")),
@@ -307,7 +286,7 @@ impl Admin for FakeDaemon {
     }
 
     type LogsStream = Replies<LogsReply>;
-    async fn logs(&self, query: Request<LogsQuery>) -> Result<Response<Self::LogsStream>, Status> {
+    async fn logs(&self, query: Request<LogsQuery>) -> Reply<Self::LogsStream> {
         self.script(|s| {
             s.logs_asked.push(query.into_inner());
             match s.refuse_logs.clone() {
@@ -317,7 +296,7 @@ impl Admin for FakeDaemon {
         })
     }
 
-    async fn stats(&self, request: Request<StatsRequest>) -> Result<Response<StatsReply>, Status> {
+    async fn stats(&self, request: Request<StatsRequest>) -> Reply<StatsReply> {
         self.script(|s| {
             s.stats_asked.push(request.into_inner());
             let reply = match s.stats.len() {
@@ -330,10 +309,7 @@ impl Admin for FakeDaemon {
     }
 
     type BackupStream = Replies<BackupReply>;
-    async fn backup(
-        &self,
-        _: Request<ReadRequest>,
-    ) -> Result<Response<Self::BackupStream>, Status> {
+    async fn backup(&self, _: Request<ReadRequest>) -> Reply<Self::BackupStream> {
         let read = Some(self.script(|s| s.read.clone()));
         let parts = [(read, b"every".to_vec()), (None, b"thing".to_vec())];
         let parts = parts.map(|(read, part)| BackupReply { read, part }).into();
@@ -341,10 +317,7 @@ impl Admin for FakeDaemon {
     }
 
     type ExecStream = Replies<ExecReply>;
-    async fn exec(
-        &self,
-        request: Request<Streaming<ExecRequest>>,
-    ) -> Result<Response<Self::ExecStream>, Status> {
+    async fn exec(&self, request: Request<Streaming<ExecRequest>>) -> Reply<Self::ExecStream> {
         let mut input = request.into_inner();
         let interactive = loop {
             let Some(part) = input.message().await?.and_then(|m| m.part) else { break false };
@@ -375,7 +348,7 @@ impl Admin for FakeDaemon {
     async fn load_image(
         &self,
         request: Request<Streaming<LoadImageRequest>>,
-    ) -> Result<Response<LoadImageReply>, Status> {
+    ) -> Reply<LoadImageReply> {
         let mut input = request.into_inner();
         let mut bytes = 0;
         while let Some(chunk) = input.next().await {
@@ -385,7 +358,7 @@ impl Admin for FakeDaemon {
         Ok(Response::new(self.script(|s| s.images.clone())))
     }
 
-    async fn version(&self, _: Request<VersionRequest>) -> Result<Response<VersionReply>, Status> {
+    async fn version(&self, _: Request<VersionRequest>) -> Reply<VersionReply> {
         let reply = VersionReply { version: "9.9.9".into(), level: 1, engine: "28".into() };
         Ok(Response::new(reply))
     }

@@ -19,3 +19,4 @@ mod run;
 mod stats;
 mod streams;
 mod terminal;
+mod volumes;

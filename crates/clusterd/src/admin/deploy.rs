@@ -3,7 +3,7 @@
 
 use crate::admin::names::unresolved_names;
 use crate::admin::write::{propose, scaled};
-use crate::admin::{compose_volumes, contents};
+use crate::admin::{contents, volumes};
 use crate::manager_driver::ManagerDriver;
 use crate::manager_driver::sealed::LOGIN_PURPOSE;
 use crate::manager_driver::status::refusal_status;
@@ -43,12 +43,13 @@ pub(crate) async fn deploy(
     contents::check_folders_on_nodes(&manager.log.state(), &spec)?;
     let mut remarks = resolve_images(node, manager, &mut spec, &message.logins).await?;
     spec.source = compose::canonical(&spec);
+    let adoptions = volumes::deploy::check(node, &manager.log.state(), &spec, &mut remarks).await?;
     let mut spec = adapt_to_cluster(manager, spec, &mut remarks)?;
     let contents = contents::resolve_contents(manager, &mut spec, message.contents)?;
     if message.dry_run {
         return Ok(v1::DeployReply { remarks, ..v1::DeployReply::default() });
     }
-    compose_volumes::adopt(node, manager, &spec).await?;
+    volumes::deploy::adopt(manager, adoptions).await?;
     let seal =
         |(host, login): (String, Vec<u8>)| (host, manager.sealer.seal(&login, LOGIN_PURPOSE));
     let logins = message.logins.into_iter().map(seal).collect();

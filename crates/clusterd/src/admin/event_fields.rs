@@ -26,6 +26,7 @@ pub(crate) fn event_kind(event: &Event) -> &'static str {
         Event::HealthChanged { .. } => "health",
         Event::RolloutChanged { .. } => "rollout",
         Event::VolumeAssigned { .. } => "volumehome",
+        Event::VolumeChanged { .. } => "volume",
     }
 }
 
@@ -41,7 +42,9 @@ pub(crate) fn project_of(event: &Event) -> Option<&str> {
         | Event::TaskStateChanged { replica: name, .. }
         | Event::HealthChanged { replica: name, .. }
         | Event::RolloutChanged { service: name, .. } => name.split('/').next(),
-        Event::VolumeAssigned { volume, .. } => Some(volume.project.as_str()),
+        Event::VolumeAssigned { volume, .. } | Event::VolumeChanged { volume, .. } => {
+            Some(volume.project.as_str())
+        }
         Event::ClusterCreated { .. }
         | Event::NodeJoined { .. }
         | Event::ClusterRecovered { .. }

@@ -2,7 +2,6 @@
 //! calls, then delegates to a file of this folder.
 
 pub(crate) mod backup;
-mod compose_volumes;
 pub(crate) mod contents;
 mod deploy;
 mod doctor;
@@ -18,6 +17,7 @@ mod run;
 mod stats;
 mod streams;
 pub(crate) mod summary;
+mod volumes;
 mod waiting;
 pub(crate) mod write;
 
@@ -169,6 +169,25 @@ impl Admin for AdminService {
         let reading = Reading::take(&node, &manager, request.get_ref().stale).await;
         let networks = networks::list(&reading.state, &request.get_ref().project);
         Ok(Response::new(v1::NetworksReply { read: Some(reading.info), networks }))
+    }
+
+    async fn list_volumes(
+        &self,
+        request: Request<v1::ListVolumesRequest>,
+    ) -> Result<Response<v1::ListVolumesReply>, Status> {
+        let (node, manager) = self.authorize(&request)?;
+        let message = request.into_inner();
+        let stale = message.read.as_ref().is_some_and(|read| read.stale);
+        let reading = Reading::take(&node, &manager, stale).await;
+        Ok(Response::new(volumes::list::list(&node, reading, &message).await))
+    }
+
+    async fn change_volume(
+        &self,
+        request: Request<v1::ChangeVolumeRequest>,
+    ) -> Result<Response<v1::WriteReply>, Status> {
+        let (node, manager) = self.authorize(&request)?;
+        volumes::change::change(&node, &manager, request.into_inner()).await.map(Response::new)
     }
 
     async fn doctor(

@@ -98,8 +98,13 @@ pub(crate) async fn set_node(
     }
     let set = message.labels.into_iter().map(|(k, v)| (k, Some(v)));
     let labels = set.chain(message.remove_labels.into_iter().map(|k| (k, None))).collect();
-    let command = Command::SetNode(SetNode { node, availability, role, labels });
-    let (index, outcome) = propose(manager, command, message.request).await?;
+    let change = SetNode { node, availability, role, labels };
+    if let Some(conflict) = planner::home_conflict_after(&manager.log.state(), &change) {
+        return Err(Status::failed_precondition(format!(
+            "{conflict}; change the constraint first"
+        )));
+    }
+    let (index, outcome) = propose(manager, Command::SetNode(change), message.request).await?;
     Ok(reply(index, &outcome))
 }
 

@@ -2,7 +2,7 @@
 
 use crate::membership::host::Host;
 use crate::node::NodeContext;
-use crate::serve::terminal;
+use crate::serve::{terminal, volumes};
 use crate::transport::authorization;
 use agent::ContainerId;
 use api::v1::{self, containers_server::Containers, exec_request};
@@ -95,13 +95,18 @@ impl Containers for ContainersService {
         request: Request<v1::VolumesRequest>,
     ) -> Result<Response<v1::VolumesReply>, Status> {
         let node = self.authorize(&request)?;
-        let project = api::parse("project", &request.get_ref().project)?;
-        let found = node.engine.compose_volumes(&project).await.map_err(|f| engine_error(&f))?;
-        let volumes = found.into_iter().map(|volume| v1::FoundVolume {
-            name: volume.name,
-            used_by: volume.used_by.unwrap_or_default(),
-        });
-        Ok(Response::new(v1::VolumesReply { volumes: volumes.collect() }))
+        let volumes =
+            volumes::list(&node, request.get_ref().measure).await.map_err(|f| engine_error(&f))?;
+        Ok(Response::new(v1::VolumesReply { volumes }))
+    }
+
+    async fn remove_volume(
+        &self,
+        request: Request<v1::RemoveVolumeRequest>,
+    ) -> Result<Response<v1::RemoveVolumeReply>, Status> {
+        let node = self.authorize(&request)?;
+        let removed = node.engine.remove_own_volume(&request.get_ref().engine_name).await;
+        removed.map(|()| Response::new(v1::RemoveVolumeReply {})).map_err(|f| engine_error(&f))
     }
 
     type ExecStream = Replies<v1::ExecReply>;

@@ -11,4 +11,5 @@ mod node_reports;
 mod raft;
 pub(crate) mod server;
 mod terminal;
+mod volumes;
 mod watch;

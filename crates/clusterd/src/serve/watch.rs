@@ -120,11 +120,13 @@ fn is_changed(last: &NodeView, fresh: &NodeView) -> bool {
         udp_routes: datagrams,
         http_routes: sites,
         nodes,
-        volumes_to_delete: condemned,
+        volumes_to_delete,
+        adopted_to_delete,
         mesh,
     } = fresh;
     last.tasks != *tasks
-        || last.volumes_to_delete != *condemned
+        || last.volumes_to_delete != *volumes_to_delete
+        || last.adopted_to_delete != *adopted_to_delete
         || last.tcp_routes != *routes
         || last.udp_routes != *datagrams
         || last.http_routes != *sites

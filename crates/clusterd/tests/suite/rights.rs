@@ -45,6 +45,8 @@ const ROLES: [(Access, &[&str]); 6] = [
             "Admin/EndRun",
             "Admin/Policies",
             "Admin/Networks",
+            "Admin/ListVolumes",
+            "Admin/ChangeVolume",
             "Admin/Doctor",
             "Admin/SetPolicy",
             "Admin/SetRollout",
@@ -69,6 +71,7 @@ const ROLES: [(Access, &[&str]); 6] = [
         &[
             "Containers/Usage",
             "Containers/Volumes",
+            "Containers/RemoveVolume",
             "Containers/Logs",
             "Containers/Exec",
             "Containers/Image",

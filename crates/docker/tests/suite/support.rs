@@ -160,6 +160,7 @@ impl AgentHarness {
             http_routes: Arc::default(),
             nodes: Arc::default(),
             volumes_to_delete: self.volumes_to_remove.clone(),
+            adopted_to_delete: Vec::new(),
             mesh: None,
         };
         self.input(Input::View { view: Arc::new(view), age: Duration::ZERO });

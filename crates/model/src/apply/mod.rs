@@ -15,6 +15,7 @@ mod recovery;
 mod rollouts;
 mod shared_containers;
 mod tasks;
+mod volumes;
 
 use crate::limits::{MAX_EVENTS, MAX_REMEMBERED_REQUESTS, REQUEST_RETENTION};
 use crate::{
@@ -68,6 +69,7 @@ impl State {
             Command::Deploy(c) => self.deploy(now, c),
             Command::Scale(c) => self.scale(now, c),
             Command::Remove(c) => self.remove(now, c),
+            Command::ChangeVolume(c) => self.change_volume(now, c),
             Command::SetPrivileges(c) => self.set_privileges(now, c),
             Command::RunOneOff(c) => self.run_one_off(now, c),
             Command::RemoveOneOff(c) => self.remove_one_off(c),

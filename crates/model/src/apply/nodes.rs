@@ -9,7 +9,7 @@ use crate::limits::{
 use crate::{
     Availability, Cluster, CreateCluster, Event, Join, JoinToken, Node, NodeId, NodeInfo, Outcome,
     Readiness, ReadinessUpdate, Refusal, RemoveNode, Role, SetNode, Slot, State, Task, TaskId,
-    Time, UpdateNodeInfo, Volume, VolumeKey,
+    Time, UpdateNodeInfo, VolumeKey,
 };
 use imbl::OrdMap;
 use std::time::Duration;
@@ -269,9 +269,7 @@ impl State {
     /// Refuses to give up a node that holds the only copy of a volume's data.
     pub fn check_data_loss(&self, node: NodeId) -> Result<(), Refusal> {
         let node = self.nodes.get(&node).ok_or(Refusal::NodeNotFound(node))?;
-        let held = |v: &&Volume| v.home == node.id && v.may_hold_data && !v.pending_deletion;
-        let volumes: Vec<VolumeKey> =
-            self.volumes.values().filter(held).map(|v| v.key.clone()).collect();
+        let volumes: Vec<VolumeKey> = self.data_on(node.id).cloned().collect();
         if volumes.is_empty() {
             return Ok(());
         }

@@ -273,6 +273,7 @@ impl State {
             let volume = Volume {
                 key: key.clone(),
                 home,
+                origin: None,
                 may_hold_data: true,
                 pending_deletion: true,
                 other_nodes: copies,

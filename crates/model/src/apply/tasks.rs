@@ -45,6 +45,7 @@ impl State {
                 ended
             }
             Change::AssignVolume { volume, node } => self.assign_volume(now, volume, *node),
+            Change::ReleaseVolume { volume, id } => self.release_volume(now, volume, *id),
             Change::DeleteService { service } => {
                 let empty = self.tasks_of(*service).next().is_none();
                 let dropped =
@@ -115,7 +116,7 @@ impl State {
         true
     }
 
-    fn stop_task(&mut self, now: Now, id: TaskId, cause: &Cause) -> bool {
+    pub(super) fn stop_task(&mut self, now: Now, id: TaskId, cause: &Cause) -> bool {
         match self.tasks.get_mut(&id) {
             Some(task) if task.desired_state == DesiredState::Run => {
                 task.desired_state = DesiredState::Stop;
@@ -177,6 +178,7 @@ impl State {
         let volume = Volume {
             key: key.clone(),
             home: node,
+            origin: self.origin_of_new_volume(now, key),
             may_hold_data: false,
             pending_deletion: false,
             other_nodes: OrdSet::new(),
@@ -299,7 +301,13 @@ impl State {
         let project = service.project.clone();
         for volume in spec.volumes() {
             let key = VolumeKey { project: project.clone(), volume: volume.clone() };
-            if let Some(volume) = self.volumes.get(&key).filter(|v| !v.may_hold_data) {
+            // A task whose volume was released may still start, on a copy that no longer counts.
+            let is_current = |v: &&Volume| {
+                v.id().is_none_or(|id| v.home == task.node && (by_itself || id <= task.id.index))
+            };
+            if let Some(volume) =
+                self.volumes.get(&key).filter(|v| !v.may_hold_data).filter(is_current)
+            {
                 let volume = Volume { may_hold_data: true, ..volume.clone() };
                 self.volumes.insert(key, volume);
             }

@@ -209,6 +209,15 @@ pub enum Event {
         /// The reason, for display; may be empty.
         reason: String,
     },
+    /// A volume was created, adopted, released or removed.
+    VolumeChanged {
+        /// The volume.
+        volume: VolumeKey,
+        /// The name of its home.
+        node: String,
+        /// What happened.
+        change: VolumeEvent,
+    },
     /// A volume was assigned to a node.
     #[serde(rename = "VolumeHome")]
     VolumeAssigned {
@@ -217,6 +226,30 @@ pub enum Event {
         /// The node that holds its data from now on.
         node: NodeName,
     },
+}
+
+/// What happened to a volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VolumeEvent {
+    /// A user created an empty volume.
+    Created,
+    /// An existing volume was taken over.
+    Adopted,
+    /// The volume lost its home before it was used.
+    Released,
+    /// A user removed the volume.
+    Removed,
+}
+
+impl fmt::Display for VolumeEvent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Created => "created on",
+            Self::Adopted => "adopted on",
+            Self::Released => "was never used and no longer waits for",
+            Self::Removed => "removed from",
+        })
+    }
 }
 
 impl fmt::Display for Event {
@@ -277,6 +310,9 @@ impl fmt::Display for Event {
             Self::RolloutChanged { service, phase, is_rollback, release, reason } => {
                 rollout(f, service, *phase, *is_rollback, *release)?;
                 if reason.is_empty() { Ok(()) } else { write!(f, ": {reason}") }
+            }
+            Self::VolumeChanged { volume, node, change } => {
+                write!(f, "volume {volume} {change} {node}")
             }
             Self::VolumeAssigned { volume, node } => {
                 write!(f, "volume {volume} assigned to {node}")

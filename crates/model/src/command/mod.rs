@@ -3,10 +3,12 @@
 mod event;
 mod one_off;
 mod refusal;
+mod volume;
 
 pub use event::*;
 pub use one_off::*;
 pub use refusal::*;
+pub use volume::*;
 
 use crate::{
     Availability, ClusterId, Content, ContentId, ContentKey, CreateContent, Mesh, NodeId, NodeInfo,
@@ -56,6 +58,8 @@ pub enum Command {
     Scale(Scale),
     /// A user removes a project.
     Remove(Remove),
+    /// A user creates, adopts or removes a volume.
+    ChangeVolume(ChangeVolume),
     /// A user grants or revokes a project's access to its hosts.
     #[serde(rename = "SetPolicy")]
     SetPrivileges(crate::SetPrivileges),
@@ -339,6 +343,13 @@ pub enum Change {
         volume: VolumeKey,
         /// The node.
         node: NodeId,
+    },
+    /// Forgets the home of a volume and stops its tasks. Requires that no container has started on the volume.
+    ReleaseVolume {
+        /// The volume.
+        volume: VolumeKey,
+        /// Its identity.
+        id: u64,
     },
     /// Deletes a removed service or a one-off container. Requires that it has no tasks.
     #[serde(rename = "Drop")]

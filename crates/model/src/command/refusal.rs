@@ -226,7 +226,7 @@ pub enum Refusal {
     NodeStillReady(NodeName),
     /// The node holds the only copy of volumes.
     #[error(
-        "{name} holds the only copy of {}; to delete the data, remove its project with `clusterctl down --volumes -p PROJECT`; to give up the data but keep the services, run `clusterctl nodes drain {name}`, then use --force",
+        "{name} holds the only copy of {}; to delete the data, remove its project with `clusterctl down --volumes -p PROJECT`; to give up the data but keep the services, run `clusterctl nodes drain --yes {name}`, then use --force",
         join(.volumes, ", ")
     )]
     #[serde(rename = "HoldsData")]
@@ -290,6 +290,9 @@ pub enum Refusal {
         /// The cluster's feature level.
         needed: u32,
     },
+    /// A problem with a volume.
+    #[error(transparent)]
+    Volume(crate::VolumeRefusal),
     /// A problem with networks.
     #[error(transparent)]
     Network(NetworkRefusal),

@@ -8,12 +8,14 @@ mod node;
 mod rollout;
 mod service;
 mod task;
+mod volume_origin;
 
 pub use content::*;
 pub use node::*;
 pub use rollout::*;
 pub use service::*;
 pub use task::*;
+pub use volume_origin::*;
 
 use crate::limits::MAX_TASKS_PER_NODE;
 use crate::{

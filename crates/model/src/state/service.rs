@@ -143,6 +143,9 @@ pub struct Volume {
     pub key: VolumeKey,
     /// The node that holds its data.
     pub home: NodeId,
+    /// How it came into the cluster; `None` if it is recognized by its name alone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<crate::VolumeOrigin>,
     /// Set once a task that uses the volume has started.
     #[serde(rename = "established")]
     pub may_hold_data: bool,

@@ -48,6 +48,9 @@ pub struct NodeView {
     /// Volumes that the node must delete as soon as no container uses them.
     #[serde(rename = "condemned")]
     pub volumes_to_delete: Vec<VolumeKey>,
+    /// The engine's names for those of them that were adopted, and so lack the cluster's labels.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub adopted_to_delete: Vec<(VolumeKey, String)>,
     /// The container network that spans the hosts; `None` if each host has its own networks only.
     #[serde(default)]
     pub mesh: Option<MeshView>,
@@ -193,6 +196,7 @@ impl State {
 
     /// Builds the view for a node. Cost: one pass over the node's tasks.
     pub fn view_for(&self, node: NodeId, shared: &ClusterView) -> NodeView {
+        let to_delete = || self.volumes.values().filter(|v| v.is_pending_deletion_on(node));
         NodeView {
             cluster_id: self.cluster_id(),
             index: self.index,
@@ -203,11 +207,10 @@ impl State {
             udp_routes: Arc::clone(&shared.udp_routes),
             http_routes: Arc::clone(&shared.http_routes),
             nodes: Arc::clone(&shared.nodes),
-            volumes_to_delete: self
-                .volumes
-                .values()
-                .filter(|v| v.is_pending_deletion_on(node))
-                .map(|v| v.key.clone())
+            volumes_to_delete: to_delete().map(|v| v.key.clone()).collect(),
+            adopted_to_delete: to_delete()
+                .filter(|v| v.home == node)
+                .filter_map(|v| Some((v.key.clone(), v.owned_adopted_name()?.to_owned())))
                 .collect(),
             mesh: self.mesh_view(node, &shared.networks),
         }
@@ -218,7 +221,7 @@ impl State {
         let spec = Arc::clone(service.spec_at(task.generation));
         let project = self.projects.get(&service.project);
         let declared = |v: &crate::VolumeName| {
-            project.and_then(|p| p.volumes.get(v).cloned()).unwrap_or_default()
+            self.volume_to_mount(&VolumeKey { project: service.project.clone(), volume: v.clone() })
         };
         let held = |v: &crate::VolumeName| {
             let key = VolumeKey { project: service.project.clone(), volume: v.clone() };

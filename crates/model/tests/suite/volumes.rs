@@ -160,3 +160,48 @@ fn scaling_a_service_with_a_volume_requires_replicas_in_the_file() {
         assert!(matches!(said.apply(scale(count)), Outcome::Accepted { .. }), "{count}");
     }
 }
+
+fn change(log: &mut Log, action: VolumeAction) -> Outcome {
+    log.apply(Command::ChangeVolume(ChangeVolume { volume: data(), action }))
+}
+
+fn mounted_spec(log: &Log) -> VolumeSpec {
+    let view = log.state.view_for(NodeId(2), &log.state.cluster_view());
+    view.tasks[0].volumes[&data().volume].clone()
+}
+
+#[test]
+fn a_recreated_volume_has_another_identity() {
+    let mut log = log(ServiceMode::Replicated { replicas: None }, false);
+    home(&mut log, 2);
+    let task = log.create("shop", "db", 1, 2).unwrap();
+    log.report(2, task, TaskState::Running, true);
+    let first = mounted_spec(&log).labels[VOLUME_ID_LABEL].clone();
+    assert_eq!(change(&mut log, VolumeAction::Recreate), Outcome::Done);
+    assert_ne!(mounted_spec(&log).labels[VOLUME_ID_LABEL], first);
+    assert!(!log.state.volumes[&data()].may_hold_data);
+}
+
+#[test]
+fn an_adopted_volume_is_mounted_by_its_name_and_deleted_only_if_owned() {
+    for owned in [true, false] {
+        let mut log = log(ServiceMode::Replicated { replicas: None }, false);
+        let adopt = VolumeAction::Adopt { node: NodeId(2), engine_name: "old".into(), owned };
+        assert_eq!(change(&mut log, adopt.clone()), Outcome::Done);
+        log.create("shop", "db", 1, 2).unwrap();
+        assert_eq!(
+            mounted_spec(&log),
+            VolumeSpec { name: Some("old".into()), ..VolumeSpec::default() }
+        );
+        for refused in [adopt, VolumeAction::Create { node: NodeId(1) }, VolumeAction::Remove] {
+            assert!(matches!(change(&mut log, refused), Outcome::Refused(Refusal::Volume(_))));
+        }
+        log.apply(Command::Remove(Remove { project: data().project, volumes: false }));
+        assert_eq!(change(&mut log, VolumeAction::Remove), Outcome::Done);
+        let view = log.state.view_for(NodeId(2), &log.state.cluster_view());
+        assert_eq!(
+            (view.volumes_to_delete, view.adopted_to_delete.len()),
+            (vec![data()], owned.into())
+        );
+    }
+}

@@ -120,6 +120,7 @@ fn an_edge_view_is_derived_from_a_node_view() {
         http_routes: Arc::default(),
         nodes: Arc::new(vec![node]),
         volumes_to_delete: Vec::new(),
+        adopted_to_delete: Vec::new(),
         mesh: None,
     };
     assert_eq!(EdgeView::from(&node_view), view(4, &routes, &[(1, edge.parse().unwrap())]));

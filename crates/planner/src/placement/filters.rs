@@ -202,6 +202,11 @@ pub(crate) fn satisfies_constraints(node: &Node, spec: &ServiceSpec) -> bool {
     spec.placement.constraints.iter().all(|c| satisfies(node, c))
 }
 
+/// Returns the first placement constraint that the node does not meet, in Compose syntax.
+pub(crate) fn unmet_constraint(node: &Node, spec: &ServiceSpec) -> Option<Arc<str>> {
+    spec.placement.constraints.iter().find(|c| !satisfies(node, c)).map(constraint_text)
+}
+
 fn satisfies(node: &Node, constraint: &Constraint) -> bool {
     let value = constraint.value.as_str();
     let same = match &constraint.key {

@@ -12,7 +12,9 @@ mod request;
 mod volume_home;
 
 pub(crate) use capacity::Capacity;
-pub(crate) use filters::{node_rejection, pinned_rejection, satisfies_constraints};
+pub(crate) use filters::{
+    node_rejection, pinned_rejection, satisfies_constraints, unmet_constraint,
+};
 pub(crate) use volume_home::{has_volume_on, volume_being_deleted};
 
 use crate::colocation;

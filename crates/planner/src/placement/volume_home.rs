@@ -94,19 +94,11 @@ fn volume_keys<'g>(svc: &'g ServiceEntry<'_>) -> impl Iterator<Item = VolumeKey>
     svc.spec.volumes().filter(|_| !svc.service.is_global()).map(|volume| volume_key(svc, volume))
 }
 
-/// Returns true if a task at the volume's home is about to find out whether the volume exists.
-fn is_in_use(ctx: &Context<'_>, volume: &Volume) -> bool {
-    let mut there = ctx.state.tasks_on(volume.home).filter(|task| task.holds_resources());
-    there.any(|task| {
-        let service = ctx.state.service_of(task);
-        service.project == volume.key.project
-            && service.spec_at(task.generation).volumes().any(|v| *v == volume.key.volume)
-    })
-}
-
 fn home_of(ctx: &Context<'_>, capacity: &Capacity<'_>, key: &VolumeKey) -> Option<usize> {
     let recorded = ctx.state.volumes.get(key);
-    let recorded = recorded.filter(|v| !ctx.state.may_be_reassigned(v) || is_in_use(ctx, v));
+    // A task at the home of an external volume is about to find out whether the volume exists there.
+    let is_in_use = |volume: &Volume| ctx.state.tasks_mounting(volume).next().is_some();
+    let recorded = recorded.filter(|v| !ctx.state.may_be_reassigned(v) || is_in_use(v));
     recorded
         .and_then(|v| ctx.node_index(v.home))
         .or_else(|| capacity.volume_homes.get(key).copied())

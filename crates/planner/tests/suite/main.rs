@@ -19,5 +19,6 @@ mod rollout_properties;
 mod scale;
 mod stalled_rollouts;
 mod test_cluster;
+mod volumes;
 mod voters;
 mod wall_clock;

@@ -307,6 +307,16 @@ fn data_is_safe(state: &State, changes: &[Change]) {
         if !spec.is_stateful() || spec.mode == model::ServiceMode::Global {
             continue;
         }
+        let is_on_its_node = |volume: &model::VolumeName| {
+            let key = model::VolumeKey { project: service.project.clone(), volume: volume.clone() };
+            state.volumes.get(&key).is_some_and(|v| v.home == task.node)
+        };
+        let was_released = !task.is_active()
+            && task.running_since.is_none()
+            && !spec.volumes().any(is_on_its_node);
+        if was_released {
+            continue;
+        }
         let other = slots.insert((task.service, task.slot), task.node);
         assert_eq!(other, None, "{} runs twice", state.replica_name(task));
         let new = changes.iter().any(|c| matches!(c, Change::CreateTask { service, slot, .. } if *service == task.service && *slot == task.slot));
@@ -423,7 +433,7 @@ proptest! {
                 Change::CreateTask { service, slot, .. } => prop_assert!(
                     waited.contains(&(service, slot)) || w.state.services[&service].is_global()
                 ),
-                Change::SetVoters { .. } | Change::AssignVolume { .. } => {}
+                Change::SetVoters { .. } | Change::AssignVolume { .. } | Change::ReleaseVolume { .. } => {}
                 other => prop_assert!(false, "{other:?}"),
             }
         }

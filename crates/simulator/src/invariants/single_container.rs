@@ -2,6 +2,7 @@
 //! volume.
 
 use super::Violation;
+use crate::engine::volume_identity;
 use crate::host::{Host, Hosts};
 use agent::{ContainerConfig, ContainerMountSource};
 use model::{NodeId, TaskId};
@@ -32,8 +33,8 @@ impl SingleContainer {
     pub(super) fn made(&mut self, node: NodeId, create: &ContainerConfig) {
         self.by_task.entry(create.task).or_default().insert(node);
         for mount in create.mounts.iter().filter(|m| !m.read_only) {
-            if let ContainerMountSource::Volume { name, .. } = &mount.source {
-                self.by_volume.entry(name.clone()).or_default().insert(node);
+            if let ContainerMountSource::Volume { name, labels, .. } = &mount.source {
+                self.by_volume.entry(volume_identity(name, labels)).or_default().insert(node);
             }
         }
     }
