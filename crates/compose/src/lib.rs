@@ -43,7 +43,8 @@ pub use canonical::canonical;
 pub use diagnostics::key_report::{Finding, KeyReport, KeyStatus};
 pub use diagnostics::{Diagnostic, Diagnostics, Severity, render};
 pub use keys::{KeyRule, key_rules};
-pub use reader::results::{Build, Contents};
+pub use project::name::name_of_folder;
+pub use reader::results::{Build, BuildSecret, Contents};
 pub use reader::{PackFiles, PackedFiles, ReadFile};
 pub use yaml::source_file::SourceFile;
 
@@ -53,11 +54,11 @@ use model::{ContentSource, Privilege, ProjectName, ProjectSpec};
 use project::name;
 use reader::files::ProjectFiles;
 use reader::{Deployer, LoadOptions, Profiles, Reader, host_path};
-use sources::{SourceLoader, UsageCounters, variables};
+use sources::{SourceLoader, UsageCounters};
 use std::collections::{BTreeMap, BTreeSet};
-use yaml::interpolation;
 use yaml::interpolation::Variables;
 use yaml::tree::Node;
+use yaml::{dotenv, interpolation};
 
 /// Everything that determines a project.
 pub struct Input<'a> {
@@ -68,6 +69,8 @@ pub struct Input<'a> {
     /// Absolute path of the project folder. Relative paths start here, and the project is named after it by
     /// default.
     pub folder: String,
+    /// Name of the symbolic link through which the user reached the folder. It replaces the folder's name.
+    pub link_name: Option<String>,
     /// Environment variables of the shell.
     pub environment: BTreeMap<String, String>,
     /// Files with variables, by default `.env`. Later files take precedence over earlier ones, and the shell
@@ -90,7 +93,7 @@ pub struct Input<'a> {
     pub grants: BTreeMap<String, BTreeSet<Privilege>>,
     /// Number of nodes that could run a service, without regard to its constraints; `None` counts as several.
     pub eligible_nodes: Option<usize>,
-    /// Active profiles, in addition to `COMPOSE_PROFILES`.
+    /// Active profiles. If empty, those of `COMPOSE_PROFILES`.
     pub profiles: Vec<String>,
     /// Names of images that have been built, by service. Used for services without `image`.
     pub built_images: BTreeMap<String, String>,
@@ -103,6 +106,7 @@ impl Default for Input<'_> {
             files: Vec::new(),
             project_name: None,
             folder: String::new(),
+            link_name: None,
             environment: BTreeMap::new(),
             dotenv: Vec::new(),
             read_file: &|_| Ok(None),
@@ -224,14 +228,14 @@ pub fn check(input: Input<'_>) -> Report {
     let mut log = DiagnosticLog::default();
     let mut counters = UsageCounters::default();
     let trees = sources::parse_files(&input.files, &mut log, &mut counters);
-    let mut variables = variables::load_variables(&input.dotenv, &input.environment, &mut log);
+    let mut variables = dotenv::load_variables(&input.dotenv, &input.environment, &mut log);
     let Some(trees) = trees else { return Report::without_project(log) };
     let has_explicit_name = input.project_name.is_some()
         || variables.get("COMPOSE_PROJECT_NAME").is_some_and(|name| !name.is_empty())
         || trees.iter().any(|(_, tree)| name::name_node(tree).is_some());
     let name = name::project_name(
         input.project_name.as_deref(),
-        &input.folder,
+        input.link_name.as_deref().unwrap_or(&input.folder),
         &trees,
         &variables,
         &mut log,
@@ -239,8 +243,12 @@ pub fn check(input: Input<'_>) -> Report {
     if let Some(name) = &name {
         variables.entry("COMPOSE_PROJECT_NAME".to_owned()).or_insert_with(|| name.to_string());
     }
+    if let Some(link) = input.link_name.as_deref().filter(|_| !has_explicit_name) {
+        name::warn_about_link(link, &input.folder, &mut log);
+    }
     let files = ProjectFiles {
         folder: &input.folder,
+        home: input.environment.get("HOME").map(String::as_str),
         read: input.read_file,
         pack: input.pack_files,
         allow_outside: input.allow_host,
@@ -301,7 +309,9 @@ fn parse(text: &str, allow_host: bool) -> Report {
         SourceFile { name: "canonical document".to_owned(), bytes: text.as_bytes().to_vec() };
     let mut counters = UsageCounters::default();
     let trees = sources::parse_files(&[file], &mut log, &mut counters);
-    let Some((_, mut root)) = trees.and_then(|mut trees| trees.pop()) else {
+    let Some(trees) = trees else { return Report::without_project(log) };
+    let Ok([(_, mut root)]) = <[_; 1]>::try_from(trees) else {
+        log.error(Location::whole_file(0), "a canonical document must be a single YAML document");
         return Report::without_project(log);
     };
     interpolation::interpolate(
@@ -361,12 +371,11 @@ fn finish(mut reader: Reader<'_>, root: &Node, name: Option<ProjectName>) -> Rep
     }
 }
 
-/// Returns the value of a variable from the shell or from files with variables. Callers need this for
-/// variables such as `COMPOSE_FILE`, which determine the files to read.
-pub fn look_up_variable(
-    dotenv: &[SourceFile],
+/// Returns the variables of the shell and of files with variables. Callers need this for variables such as
+/// `COMPOSE_FILE`, which determine the files to read.
+pub fn variables(
+    files: &[SourceFile],
     environment: &BTreeMap<String, String>,
-    name: &str,
-) -> Option<String> {
-    variables::load_variables(dotenv, environment, &mut DiagnosticLog::default()).remove(name)
+) -> BTreeMap<String, String> {
+    dotenv::load_variables(files, environment, &mut DiagnosticLog::default())
 }

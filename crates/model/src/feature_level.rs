@@ -15,6 +15,10 @@ pub(crate) const ROLLOUTS: u32 = 3;
 const BUNDLES: u32 = 4;
 /// Adds the identity of volumes, and commands about single volumes.
 pub(crate) const VOLUME_IDENTITY: u32 = 4;
+/// Adds published ports that the cluster chooses, and the same host port for services on different nodes.
+pub(crate) const FLEXIBLE_PORTS: u32 = 4;
+/// Adds `SELinux` labels of bind mounts.
+const SELINUX_LABELS: u32 = 4;
 
 impl Command {
     /// The lowest feature level that supports this command.
@@ -59,6 +63,13 @@ fn level_of(deploy: &Deploy) -> u32 {
     };
     if deploy.spec.services.values().any(|spec| has_bundles(spec)) {
         return BUNDLES;
+    }
+    let specs = || deploy.spec.services.values();
+    if specs().flat_map(|spec| &spec.ports).any(crate::Port::is_unassigned) {
+        return FLEXIBLE_PORTS;
+    }
+    if specs().flat_map(|spec| &spec.container.mounts).any(|m| m.options.selinux.is_some()) {
+        return SELINUX_LABELS;
     }
     let asks =
         !deploy.contents.is_empty() || !deploy.privileges.is_empty() || deploy.grant_privileges;

@@ -117,6 +117,8 @@ pub const DNS_TTL: Duration = Duration::from_secs(1);
 /// Search domain of containers that set `ndots`: `web.clusterd.internal` is the same as `web`. ICANN has reserved
 /// `internal` for private use.
 pub const SEARCH_DOMAIN: &str = "clusterd.internal";
+/// Published ports that the cluster chooses from. They lie below the ephemeral ports of Linux.
+pub const ASSIGNED_PORTS: std::ops::RangeInclusive<u16> = 30_000..=32_767;
 /// Host ports that services cannot publish.
 pub const RESERVED_PORTS: [u16; 5] = [22, CONTROL_PORT, EDGE_PORT, METRICS_PORT, MESH_PORT];
 

@@ -7,7 +7,7 @@ use crate::commands::image;
 use crate::connection::session::Session;
 use crate::failure::Failure;
 use crate::output::text;
-use compose::Build;
+use compose::{Build, BuildSecret};
 use std::collections::BTreeMap;
 use std::io;
 use std::process::{ExitStatus, Stdio};
@@ -29,7 +29,7 @@ pub(crate) async fn build_images(
 ) -> Result<BTreeMap<String, String>, Failure> {
     let mut built = BTreeMap::new();
     for (index, build) in builds.iter().enumerate() {
-        if !build_named && build.image.is_some() {
+        if !build_named && build.image.is_some() && !build.on_every_deploy {
             continue;
         }
         if let Some(image) = build.image.as_ref().filter(|_| is_repeated(build, &builds[..index])) {
@@ -55,6 +55,10 @@ async fn build_image(project: &str, build: &Build) -> Result<String, Failure> {
     let family = format!("{project}-{}", build.service).to_lowercase();
     let name = build.image.clone().unwrap_or_else(|| format!("{family}:latest"));
     let mut child = docker(&arguments(build, &name));
+    let secrets = build.secrets.values().enumerate();
+    child.envs(
+        secrets.filter_map(|(index, secret)| Some((secret_variable(index), secret.value()?))),
+    );
     // Standard output is for the result of this command.
     child.stdout(Stdio::from(io::stderr()));
     let inline = build.dockerfile_inline.as_deref();
@@ -88,7 +92,27 @@ fn arguments(build: &Build, name: &str) -> Vec<String> {
     for image in &build.cache_from {
         put("--cache-from", image);
     }
-    for (flag, value) in [("--target", &build.target), ("--network", &build.network)] {
+    for (name, context) in &build.additional_contexts {
+        put("--build-context", &format!("{name}={context}"));
+    }
+    for (index, (id, secret)) in build.secrets.iter().enumerate() {
+        let source = match secret {
+            BuildSecret::File(path) => format!("src={path}"),
+            BuildSecret::Value(_) => format!("env={}", secret_variable(index)),
+        };
+        put("--secret", &format!("{},{}", csv_field(&format!("id={id}")), csv_field(&source)));
+    }
+    for (flag, values) in [("--ssh", &build.ssh), ("--add-host", &build.extra_hosts)] {
+        for value in values {
+            put(flag, value);
+        }
+    }
+    for (flag, value) in [
+        ("--target", &build.target),
+        ("--network", &build.network),
+        ("--platform", &build.platform),
+        ("--shm-size", &build.shm_size.map(|bytes| bytes.to_string())),
+    ] {
         if let Some(value) = value {
             put(flag, value);
         }
@@ -101,12 +125,27 @@ fn arguments(build: &Build, name: &str) -> Vec<String> {
     if build.dockerfile_inline.is_some() {
         put("--file", "-");
     } else if let Some(file) = &build.dockerfile {
-        let absolute = file.starts_with('/');
-        put("--file", &if absolute { file.clone() } else { format!("{}/{file}", build.context) });
+        // The Dockerfile of a remote context is looked up in that context.
+        let as_written = file.starts_with('/') || !build.context.starts_with('/');
+        put("--file", &if as_written { file.clone() } else { format!("{}/{file}", build.context) });
     }
     args.push("--".to_owned());
     args.push(build.context.clone());
     args
+}
+
+/// Returns the variable that passes a secret to `docker`. Other users of the machine could read an argument.
+fn secret_variable(index: usize) -> String {
+    format!("CLUSTERCTL_BUILD_SECRET_{index}")
+}
+
+/// Quotes a field of a flag's comma-separated value, if necessary.
+fn csv_field(text: &str) -> String {
+    if text.contains([',', '"']) {
+        format!("\"{}\"", text.replace('"', "\"\""))
+    } else {
+        text.to_owned()
+    }
 }
 
 /// Copies an image to every node.
@@ -195,6 +234,30 @@ mod tests {
         let repeated = [("worker", "/src"), ("worker", "/other")]
             .map(|(service, context)| is_repeated(&build(service, context), &earlier));
         assert_eq!(repeated, [true, false]);
+    }
+
+    #[test]
+    fn contexts_and_secrets_are_passed_to_docker() {
+        let build = Build {
+            context: "https://example.com/app.git".into(),
+            dockerfile: Some("ci/Dockerfile".into()),
+            additional_contexts: BTreeMap::from([("lib".into(), "/src/lib".into())]),
+            secrets: BTreeMap::from([
+                ("npmrc".into(), BuildSecret::File("/src/a,b".into())),
+                ("token".into(), BuildSecret::Value("s3cret".into())),
+            ]),
+            ..Build::default()
+        };
+        let expected = [
+            "--build-context=lib=/src/lib",
+            "--secret=id=npmrc,\"src=/src/a,b\"",
+            "--secret=id=token,env=CLUSTERCTL_BUILD_SECRET_1",
+            "--file=ci/Dockerfile",
+            "--",
+            "https://example.com/app.git",
+        ];
+        assert_eq!(arguments(&build, "app")[3..], expected);
+        assert!(!format!("{build:?}").contains("s3cret"));
     }
 
     #[test]

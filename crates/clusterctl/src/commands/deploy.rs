@@ -29,6 +29,7 @@ pub(crate) async fn run(session: &Session, args: Deploy) -> Result<(), Failure> 
     let mut loaded = load(session, &args, nodes, &granted, BTreeMap::new())?;
     report_keys(session, &loaded);
     let credentials = registry_credentials(session, &args, &loaded.spec)?;
+    project::refuse_second_name(&loaded, &services.services)?;
     let mut project = ProjectState::new(loaded.spec.name.to_string(), services);
     let orphans = orphans(&loaded.spec, &project.services);
     if !(orphans.is_empty() || loaded.has_explicit_name || args.remove_orphans || args.dry_run) {
@@ -44,9 +45,8 @@ pub(crate) async fn run(session: &Session, args: Deploy) -> Result<(), Failure> 
         session.output.info(&format!("images to build first: {names}"));
         DeployReply::default()
     } else {
-        if !args.dry_run
-            && (args.build && !loaded.images_to_build.is_empty() || !unnamed.is_empty())
-        {
+        let is_due = |build: &Build| args.build || build.on_every_deploy || build.image.is_none();
+        if !args.dry_run && loaded.images_to_build.iter().any(is_due) {
             let built =
                 build::build_images(session, &project.name, &loaded.images_to_build, args.build)
                     .await?;

@@ -17,12 +17,15 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-/// Default names of Compose files with those of their overrides, in the order of precedence.
-const DEFAULT_FILES: [(&str, [&str; 2]); 4] = [
-    ("compose.yaml", ["compose.override.yaml", "compose.override.yml"]),
-    ("compose.yml", ["compose.override.yml", "compose.override.yaml"]),
-    ("docker-compose.yml", ["docker-compose.override.yml", "docker-compose.override.yaml"]),
-    ("docker-compose.yaml", ["docker-compose.override.yaml", "docker-compose.override.yml"]),
+/// Default names of Compose files, in the order of precedence.
+const DEFAULT_FILES: [&str; 4] =
+    ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
+/// Default names of the file that overrides any of them, in the order of precedence.
+const OVERRIDE_FILES: [&str; 4] = [
+    "compose.override.yml",
+    "compose.override.yaml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
 ];
 
 /// Where a project is read from, and how.
@@ -163,7 +166,7 @@ pub(crate) fn name_of_folder(selected: &args::ComposeFiles) -> Result<Option<Str
     let usual = dotenv(&selected.env_files, &here, &here, &environment)?;
     let named = !selected.files.is_empty() || files_of_variable(&usual, &environment).is_some();
     if !named && find_files(&here).is_empty() {
-        let name = compose::look_up_variable(&usual, &environment, "COMPOSE_PROJECT_NAME");
+        let name = compose::variables(&usual, &environment).remove("COMPOSE_PROJECT_NAME");
         return Ok(name.filter(|name| !name.is_empty()));
     }
     let args::ComposeFiles { files, env_files, profiles } = selected.clone();
@@ -182,17 +185,41 @@ pub(crate) fn name_of_folder(selected: &args::ComposeFiles) -> Result<Option<Str
     }
 }
 
+/// Refuses to deploy a project under the name of a symbolic link if it runs under the name of the link's target. Its
+/// services would start a second time, with empty volumes.
+pub(crate) fn refuse_second_name(
+    loaded: &Loaded,
+    deployed: &[ServiceSummary],
+) -> Result<(), Failure> {
+    let is_deployed = |name: &str| deployed.iter().any(|s| s.project == name && !s.removed);
+    let name = loaded.spec.name.as_str();
+    let real_name = compose::name_of_folder(&loaded.folder);
+    if loaded.has_explicit_name || is_deployed(name) || !is_deployed(&real_name) {
+        return Ok(());
+    }
+    Err(Failure::error(format!("{name} is a symbolic link to the folder of project {real_name}"))
+        .hint(format!(
+            "update that project with -p {real_name}, or start a second one with -p {name}"
+        )))
+}
+
+/// Returns the current folder as the shell names it, which may be through symbolic links.
 fn current_folder() -> Result<PathBuf, Failure> {
-    std::env::current_dir().map_err(|e| Failure::file("open", Path::new("the current folder"), &e))
+    let real = std::env::current_dir()
+        .map_err(|e| Failure::file("open", Path::new("the current folder"), &e))?;
+    let is_current =
+        |path: &PathBuf| path.is_absolute() && path.canonicalize().is_ok_and(|p| p == real);
+    Ok(std::env::var_os("PWD").map(PathBuf::from).filter(is_current).unwrap_or(real))
 }
 
 /// Finds the Compose file of a folder or its nearest ancestor, with its override.
 fn find_files(from: &Path) -> Vec<PathBuf> {
     for folder in from.ancestors() {
-        let found = DEFAULT_FILES.iter().find(|(name, _)| folder.join(name).is_file());
-        if let Some((name, overrides)) = found {
-            let over = overrides.iter().map(|o| folder.join(o)).find(|path| path.is_file());
-            return std::iter::once(folder.join(name)).chain(over).collect();
+        let first_of = |names: [&str; 4]| {
+            names.map(|n| folder.join(n)).into_iter().find(|path| path.is_file())
+        };
+        if let Some(file) = first_of(DEFAULT_FILES) {
+            return std::iter::once(file).chain(first_of(OVERRIDE_FILES)).collect();
         }
     }
     Vec::new()
@@ -209,16 +236,24 @@ pub(crate) fn parse(sources: &Sources) -> Result<ParsedFiles, Failure> {
 }
 
 /// Files before they are parsed.
+#[derive(Default)]
 struct SourceFiles {
+    /// The project folder, without symbolic links.
     folder: PathBuf,
+    /// Name of the link through which the folder was reached, if it differs from the folder's.
+    link_name: Option<String>,
     files: Vec<SourceFile>,
     dotenv: Vec<SourceFile>,
+    /// Variables that take precedence over `dotenv`.
+    environment: BTreeMap<String, String>,
 }
 
 impl SourceFiles {
     fn read(sources: &Sources) -> Result<Self, Failure> {
         let here = current_folder()?;
-        let environment = environment();
+        let mut environment = environment();
+        // `sudo` removes this variable.
+        environment.entry("PWD".to_owned()).or_insert_with(|| here.to_string_lossy().into_owned());
         let usual = dotenv(&sources.env_files, &here, &here, &environment)?;
         let paths = if sources.files.is_empty() {
             files_of_variable(&usual, &environment).unwrap_or_else(|| find_files(&here))
@@ -229,20 +264,25 @@ impl SourceFiles {
             return Err(Failure::error("no Compose file found in this folder or its parents")
                 .hint("give one with -f FILE, or create docker-compose.yml"));
         };
-        let folder = folder_of(first, &here)?;
+        let named_folder = here.join(first.parent().unwrap_or(&here));
+        let folder = named_folder
+            .canonicalize()
+            .map_err(|e| Failure::file("open the folder of", first, &e))?;
+        let link_name = named_folder.file_name().filter(|name| Some(*name) != folder.file_name());
+        let link_name = link_name.map(|name| name.to_string_lossy().into_owned());
         let files = paths.iter().map(|path| source(path, &here)).collect::<Result<Vec<_>, _>>()?;
-        let dotenv = dotenv(&sources.env_files, &folder, &here, &environment)?;
-        Ok(Self { folder, files, dotenv })
+        let mut dotenv = dotenv(&sources.env_files, &named_folder, &here, &environment)?;
+        if sources.files.is_empty() && usual != dotenv {
+            // The `.env` of the current folder may have selected the files, and overrides that of their folder.
+            environment = compose::variables(&usual, &environment);
+            dotenv.extend(usual);
+        }
+        Ok(Self { folder, link_name, files, dotenv, environment })
     }
 
     fn parse(&self, sources: &Sources) -> ParsedFiles {
-        let texts = self
-            .files
-            .iter()
-            .chain(&self.dotenv)
-            .map(|f| (f.name.clone(), String::from_utf8_lossy(&f.bytes).into_owned()))
-            .collect();
-        let texts = RefCell::new(texts);
+        let all = self.files.iter().chain(&self.dotenv);
+        let texts = RefCell::new(all.map(|f| (f.name.clone(), f.text().into_owned())).collect());
         let report = self.check(self.files.clone(), sources, &texts);
         ParsedFiles { report, texts: texts.into_inner() }
     }
@@ -259,8 +299,8 @@ impl SourceFiles {
             if let Ok(Some(bytes)) = &read
                 && Path::new(path).extension().is_some_and(|e| e == "yml" || e == "yaml")
             {
-                let text = String::from_utf8_lossy(bytes).into_owned();
-                texts.borrow_mut().insert(path.to_owned(), text);
+                let file = SourceFile { name: path.to_owned(), bytes: bytes.clone() };
+                texts.borrow_mut().insert(path.to_owned(), file.text().into_owned());
             }
             read
         };
@@ -268,7 +308,8 @@ impl SourceFiles {
             files,
             project_name: sources.name.clone(),
             folder: self.folder.to_string_lossy().into_owned(),
-            environment: environment(),
+            link_name: self.link_name.clone(),
+            environment: self.environment.clone(),
             dotenv: self.dotenv.clone(),
             read_file: &reader,
             pack_files: &|path| bundle::pack(&self.folder, path, sources.allow_host),
@@ -284,24 +325,13 @@ impl SourceFiles {
     /// Returns the project's name from its `name:` line or folder, even if the rest of the files is invalid.
     fn project_name(&self) -> Option<String> {
         let name_line = self.files.iter().rev().find_map(|file| {
-            let text = std::str::from_utf8(&file.bytes).ok()?;
-            text.lines().find(|line| line.starts_with("name:")).map(str::to_owned)
+            file.text().lines().find(|line| line.starts_with("name:")).map(str::to_owned)
         });
         let text = format!("{}\nservices: {{x: {{image: x}}}}\n", name_line.unwrap_or_default());
         let file = SourceFile { name: "name".into(), bytes: text.into_bytes() };
         let texts = RefCell::default();
         self.check(vec![file], &Sources::default(), &texts).spec.map(|s| s.name.to_string())
     }
-}
-
-/// Returns the project folder: that of the first file.
-fn folder_of(file: &Path, here: &Path) -> Result<PathBuf, Failure> {
-    let folder = match file.parent() {
-        _ if file == Path::new("-") => here.to_path_buf(),
-        Some(parent) => here.join(parent),
-        None => here.to_path_buf(),
-    };
-    folder.canonicalize().map_err(|e| Failure::file("open the folder of", file, &e))
 }
 
 fn source(path: &Path, here: &Path) -> Result<SourceFile, Failure> {
@@ -351,7 +381,10 @@ fn dotenv(
         return named.iter().map(|path| source(path, here)).collect();
     }
     let path = folder.join(".env");
-    if path.is_file() { Ok(vec![source(&path, here)?]) } else { Ok(Vec::new()) }
+    let is_disabled = environment
+        .get("COMPOSE_DISABLE_ENV_FILE")
+        .is_some_and(|v| v == "1" || v.eq_ignore_ascii_case("true"));
+    if path.is_file() && !is_disabled { Ok(vec![source(&path, here)?]) } else { Ok(Vec::new()) }
 }
 
 /// Returns the files of `COMPOSE_FILE`, which the environment or a file with variables may set.
@@ -359,8 +392,8 @@ fn files_of_variable(
     dotenv: &[SourceFile],
     environment: &BTreeMap<String, String>,
 ) -> Option<Vec<PathBuf>> {
-    let value =
-        |name| compose::look_up_variable(dotenv, environment, name).filter(|v| !v.is_empty());
+    let variables = compose::variables(dotenv, environment);
+    let value = |name: &str| variables.get(name).filter(|v| !v.is_empty()).cloned();
     let separator = value("COMPOSE_PATH_SEPARATOR").unwrap_or_else(|| ":".to_owned());
     let list = value("COMPOSE_FILE")?;
     Some(list.split(&separator).filter(|p| !p.is_empty()).map(PathBuf::from).collect())
@@ -462,7 +495,7 @@ mod tests {
         let files = |text: &str| SourceFiles {
             folder: "/srv/My Shop".into(),
             files: vec![SourceFile { name: "c.yml".into(), bytes: text.as_bytes().to_vec() }],
-            dotenv: Vec::new(),
+            ..SourceFiles::default()
         };
         let refused = "services: {web: {image: x, privileged: true}}\n";
         assert!(files(refused).parse(&Sources::default()).into_project().is_err());

@@ -20,7 +20,7 @@ services:
     image: app
     build: .
     privileged: true
-    external_links: [old]
+    models: [llm]
 ";
 
 #[test]

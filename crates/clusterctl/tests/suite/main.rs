@@ -8,6 +8,7 @@ mod check;
 mod contents;
 mod contexts;
 mod deploy;
+mod docker_compose;
 mod documentation;
 mod fake;
 mod network;

@@ -275,6 +275,7 @@ fn mount(mount: &Mount) -> YamlValue {
     let mut bind = MapBuilder::default();
     bind.put("propagation", options.propagation.as_deref().map(text));
     bind.put("recursive", options.not_recursive.then(|| text("disabled")));
+    bind.put("selinux", options.selinux.map(|label| text(label.as_option())));
     out.put("bind", bind.build());
     let mut volume = MapBuilder::default();
     volume.put("nocopy", flag(options.no_copy));
@@ -283,7 +284,7 @@ fn mount(mount: &Mount) -> YamlValue {
     let mut tmpfs = MapBuilder::default();
     tmpfs.put("size", size.map(number));
     let mode = options.tmpfs.iter().find_map(|o| o.strip_prefix("mode="));
-    tmpfs.put("mode", mode.map(|m| text(format!("0{m}"))));
+    tmpfs.put("mode", mode.map(|m| YamlValue::Bare(format!("0{m}"))));
     out.put("tmpfs", tmpfs.build());
     YamlValue::Map(out.0)
 }
@@ -314,7 +315,7 @@ fn port(port: &Port) -> YamlValue {
     out.put("mode", text(if port.mode == PortMode::Host { "host" } else { "ingress" }));
     out.put("host_ip", port.host_ip.map(|ip| text(ip.to_string())));
     out.put("target", number(port.target));
-    out.put("published", text(port.published.to_string()));
+    out.put("published", (!port.is_unassigned()).then(|| text(port.published.to_string())));
     out.put("protocol", text(if port.protocol == Protocol::Udp { "udp" } else { "tcp" }));
     YamlValue::Map(out.0)
 }

@@ -11,7 +11,7 @@ pub(crate) mod suggestion;
 use crate::diagnostics::key_report::{KeyHandling, KeyReport, KeyReportBuilder, KeyStatus};
 use crate::limits::MAX_DIAGNOSTICS;
 pub(crate) use location::Location;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// Maximum number of characters of a source line that [`render`] shows.
@@ -168,6 +168,10 @@ pub(crate) struct DiagnosticLog {
     errors: usize,
     dropped: usize,
     findings: KeyReportBuilder,
+    /// Values whose interpolation failed. Further diagnostics about them would be consequences of that error.
+    invalid_values: BTreeSet<Location>,
+    /// Diagnostics are discarded, because they concern a service that is not deployed.
+    muted: bool,
 }
 
 impl DiagnosticLog {
@@ -194,6 +198,17 @@ impl DiagnosticLog {
         self.add(at, Severity::Warning, message.into(), None);
     }
 
+    /// Logs the only error about a value.
+    pub(crate) fn invalid_value(&mut self, at: Location, message: impl Into<String>) {
+        self.error(at, message);
+        self.invalid_values.insert(at);
+    }
+
+    /// Starts or stops discarding diagnostics. Returns the previous setting.
+    pub(crate) fn set_muted(&mut self, muted: bool) -> bool {
+        std::mem::replace(&mut self.muted, muted)
+    }
+
     /// Adds a note. Notes leave room for errors and warnings.
     pub(crate) fn note(&mut self, at: Location, message: impl Into<String>) {
         if self.entries.len() < MAX_DIAGNOSTICS / 2 {
@@ -203,9 +218,15 @@ impl DiagnosticLog {
 
     /// Adds a diagnostic. Identical ones are kept once: several aliases can lead to the same value.
     fn add(&mut self, at: Location, severity: Severity, message: String, help: Option<String>) {
-        self.errors += usize::from(severity == Severity::Error);
+        if self.muted || self.invalid_values.contains(&at) {
+            return;
+        }
+        let is_error = severity == Severity::Error;
+        self.errors += usize::from(is_error);
         let key = (at, severity, message);
-        if self.entries.len() < MAX_DIAGNOSTICS {
+        // Warnings leave room for errors.
+        let limit = if is_error { MAX_DIAGNOSTICS } else { MAX_DIAGNOSTICS * 3 / 4 };
+        if self.entries.len() < limit {
             self.entries.insert(key, help);
         } else if !self.entries.contains_key(&key) {
             self.dropped += 1;
@@ -215,7 +236,7 @@ impl DiagnosticLog {
     /// Whether further diagnostics are only counted. Callers then skip expensive work on messages, such as
     /// suggestions.
     pub(crate) fn is_full(&self) -> bool {
-        self.entries.len() >= MAX_DIAGNOSTICS
+        self.muted || self.entries.len() >= MAX_DIAGNOSTICS
     }
 
     pub(crate) fn has_errors(&self) -> bool {
@@ -266,8 +287,9 @@ fn into_diagnostics(
         })
         .collect();
     if dropped > 0 {
+        let has_errors = out.iter().any(|d| d.severity == Severity::Error);
         out.push(Diagnostic {
-            severity: Severity::Error,
+            severity: if has_errors { Severity::Error } else { Severity::Warning },
             file: file_name(file_names, last),
             line: 0,
             column: 0,

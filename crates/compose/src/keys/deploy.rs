@@ -1,6 +1,6 @@
 //! Keys of a service under `deploy`.
 
-use super::KeySupport::{Honoured, Refused, Warned};
+use super::KeySupport::{Harmless, Honoured, Warned};
 use super::KeyTable;
 
 pub(super) const DEPLOY: KeyTable = &[
@@ -38,24 +38,16 @@ pub(super) const LIMITS: KeyTable = &[("cpus", Honoured), ("memory", Honoured), 
 pub(super) const RESERVATIONS: KeyTable = &[
     ("cpus", Honoured),
     ("memory", Honoured),
-    (
-        "generic_resources",
-        Refused("the service could start on a node without these resources", LABEL_THE_NODE),
-    ),
+    ("generic_resources", Warned(NO_GENERIC_RESOURCES)),
     ("devices", Honoured),
 ];
 
-const LABEL_THE_NODE: &str = "label the nodes that have them, and add a placement constraint";
+const NO_GENERIC_RESOURCES: &str = "the cluster does not track generic resources; label the nodes that have them, and add a placement constraint";
 
-const NO_GENERIC_RESOURCES: &str = "the cluster does not track generic resources";
+pub(super) const GENERIC: KeyTable = &[("discrete_resource_spec", Harmless(NO_GENERIC_RESOURCES))];
 
-pub(super) const GENERIC: KeyTable =
-    &[("discrete_resource_spec", Refused(NO_GENERIC_RESOURCES, LABEL_THE_NODE))];
-
-pub(super) const DISCRETE: KeyTable = &[
-    ("kind", Refused(NO_GENERIC_RESOURCES, LABEL_THE_NODE)),
-    ("value", Refused(NO_GENERIC_RESOURCES, LABEL_THE_NODE)),
-];
+pub(super) const DISCRETE: KeyTable =
+    &[("kind", Harmless(NO_GENERIC_RESOURCES)), ("value", Harmless(NO_GENERIC_RESOURCES))];
 
 pub(super) const PLACEMENT: KeyTable =
     &[("constraints", Honoured), ("preferences", Honoured), ("max_replicas_per_node", Honoured)];

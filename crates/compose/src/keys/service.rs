@@ -36,7 +36,7 @@ pub(super) const SERVICE: KeyTable = &[
     ("cpu_shares", Honoured),
     ("cpus", Honoured),
     ("cpuset", Honoured),
-    ("credential_spec", Refused(WINDOWS_ONLY, "remove it")),
+    ("credential_spec", Warned(WINDOWS_ONLY)),
     ("depends_on", Honoured),
     ("deploy", Honoured),
     ("develop", Harmless(DEVELOPMENT_ONLY)),
@@ -53,10 +53,7 @@ pub(super) const SERVICE: KeyTable = &[
     ("extends", Honoured),
     (
         "external_links",
-        Refused(
-            "the container would start without these names",
-            "define both services in one project",
-        ),
+        Warned("services of other projects are reached by their own names, on an external network"),
     ),
     ("extra_hosts", Honoured),
     ("gpus", Honoured),
@@ -113,10 +110,7 @@ pub(super) const SERVICE: KeyTable = &[
     ("ulimits", Honoured),
     (
         "use_api_socket",
-        Refused(
-            "the engine's socket gives root access to the host",
-            "mount /var/run/docker.sock and deploy with `--allow-host`",
-        ),
+        Emulated("mounts the socket of the node's engine, without registry credentials"),
     ),
     ("user", Honoured),
     ("userns_mode", Honoured),
@@ -133,34 +127,34 @@ pub(super) const BUILD: KeyTable = &[
     ("dockerfile", Honoured),
     ("dockerfile_inline", Honoured),
     ("args", Honoured),
-    ("ssh", Harmless(BUILDER_IGNORES)),
+    ("ssh", Honoured),
     ("cache_from", Honoured),
     ("cache_to", Harmless(BUILDER_IGNORES)),
-    ("additional_contexts", Harmless(BUILDER_IGNORES)),
-    ("entitlements", Harmless(BUILDER_IGNORES)),
-    ("extra_hosts", Harmless(BUILDER_IGNORES)),
+    ("additional_contexts", Honoured),
+    ("entitlements", Warned(BUILDER_IGNORES)),
+    ("extra_hosts", Honoured),
     ("isolation", Harmless(BUILDER_IGNORES)),
-    ("privileged", Harmless(BUILDER_IGNORES)),
+    ("privileged", Warned(BUILDER_IGNORES)),
     ("provenance", Harmless(BUILDER_IGNORES)),
     ("sbom", Harmless(BUILDER_IGNORES)),
     ("labels", Honoured),
     ("no_cache", Honoured),
     ("pull", Honoured),
     ("network", Honoured),
-    ("secrets", Harmless(BUILDER_IGNORES)),
-    ("shm_size", Harmless(BUILDER_IGNORES)),
+    ("secrets", Honoured),
+    ("shm_size", Honoured),
     ("tags", Harmless(BUILDER_IGNORES)),
     ("target", Honoured),
     ("ulimits", Harmless(BUILDER_IGNORES)),
-    ("platforms", Harmless(BUILDER_IGNORES)),
+    ("platforms", Warned(BUILDER_IGNORES)),
 ];
 
 pub(super) const BUILD_ULIMIT: KeyTable =
     &[("soft", Harmless(BUILDER_IGNORES)), ("hard", Harmless(BUILDER_IGNORES))];
 
 pub(super) const BUILD_SECRET: KeyTable = &[
-    ("source", Harmless(BUILDER_IGNORES)),
-    ("target", Harmless(BUILDER_IGNORES)),
+    ("source", Honoured),
+    ("target", Honoured),
     ("uid", Harmless(BUILDER_IGNORES)),
     ("gid", Harmless(BUILDER_IGNORES)),
     ("mode", Harmless(BUILDER_IGNORES)),
@@ -230,13 +224,7 @@ pub(super) const MOUNT_BIND: KeyTable = &[
     ("propagation", Honoured),
     ("create_host_path", Harmless("a missing folder is always an error and is never created")),
     ("recursive", Honoured),
-    (
-        "selinux",
-        Refused(
-            "SELinux could deny the container access to the mount",
-            "label the folder on the nodes with `chcon`",
-        ),
-    ),
+    ("selinux", Honoured),
 ];
 
 pub(super) const MOUNT_VOLUME: KeyTable = &[
@@ -274,9 +262,9 @@ pub(super) const REFERENCE: KeyTable = &[
 ];
 
 pub(super) const CREDENTIAL: KeyTable = &[
-    ("config", Refused(WINDOWS_ONLY, "remove it")),
-    ("file", Refused(WINDOWS_ONLY, "remove it")),
-    ("registry", Refused(WINDOWS_ONLY, "remove it")),
+    ("config", Harmless(WINDOWS_ONLY)),
+    ("file", Harmless(WINDOWS_ONLY)),
+    ("registry", Harmless(WINDOWS_ONLY)),
 ];
 
 pub(super) const DEVICE: KeyTable =

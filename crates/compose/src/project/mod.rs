@@ -14,7 +14,7 @@ use crate::limits::MAX_SERVICES_PER_PROJECT;
 use crate::reader::{Fields, Reader};
 use crate::resources::{Declarations, contents, networks, volumes};
 use crate::service;
-use crate::yaml::tree::Node;
+use crate::yaml::tree::{Entry, Node};
 use model::{ProjectName, ProjectSpec, ServiceName, ServiceSpec};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,6 +48,7 @@ fn services(
     declarations: &Declarations,
 ) -> BTreeMap<ServiceName, Arc<ServiceSpec>> {
     let entries = top.get("services").map_or(&[][..], |node| r.map_entries(node, "services"));
+    let entries: Vec<&Entry> = entries.iter().filter(|e| !is_extension(e)).collect();
     if entries.is_empty() {
         let at = top.at("services").unwrap_or(root.at);
         r.log.error_with_help(
@@ -61,13 +62,16 @@ fn services(
         r.log.error(root.at, format!("the project has {} services (maximum {max})", entries.len()));
         return BTreeMap::new();
     }
-    profiles::select_services(r, entries);
+    profiles::select_services(r, &entries);
+    scan_services(r, &entries);
     let mut services: BTreeMap<ServiceName, ServiceSpec> = BTreeMap::new();
     let (mut links, mut restart_locations) = (Vec::new(), BTreeMap::new());
     let mut service_locations = BTreeMap::new();
-    let (mut used_endpoints, mut disabled_endpoints) =
-        (service::UsedEndpoints::default(), service::UsedEndpoints::default());
-    for entry in entries.iter().filter(|e| !e.key.starts_with("x-")) {
+    let mut used_endpoints = service::UsedEndpoints::default();
+    for entry in entries {
+        r.service_disabled = r.enabled_services.get(&entry.key) == Some(&false);
+        // A canonical document cannot have profiles, and that error must not be lost.
+        r.log.set_muted(r.service_disabled && r.options.deployer.is_some());
         let name = match entry.key.parse::<ServiceName>() {
             Ok(name) => name,
             Err(e) => {
@@ -75,9 +79,11 @@ fn services(
                 continue;
             }
         };
-        r.service_disabled = r.enabled_services.get(&entry.key) == Some(&false);
-        let endpoints =
-            if r.service_disabled { &mut disabled_endpoints } else { &mut used_endpoints };
+        let endpoints = if r.service_disabled {
+            &mut service::UsedEndpoints::default()
+        } else {
+            &mut used_endpoints
+        };
         let service = service::read_service(r, &name, entry, declarations, endpoints);
         if !r.service_disabled {
             links.extend(service.links);
@@ -87,6 +93,7 @@ fn services(
         }
     }
     r.service_disabled = false;
+    r.log.set_muted(false);
     dependency_checks::check_cycles(r);
     dependency_checks::check_replica_counts(r, &services);
     completion::set_restart_conditions(r, &mut services, &restart_locations);
@@ -96,6 +103,24 @@ fn services(
     references::detect_references(&mut services);
     pre_start_jobs::add_jobs(r, &mut services, &service_locations);
     services.into_iter().map(|(name, spec)| (name, Arc::new(spec))).collect()
+}
+
+/// Whether an entry under `services` is an extension. A name such as `x-ui` can also name a service.
+fn is_extension(entry: &Entry) -> bool {
+    entry.key.starts_with("x-") && entry.node.entry("image").or(entry.node.entry("build")).is_none()
+}
+
+/// Records what each service needs to know about the others before they are read.
+fn scan_services(r: &mut Reader<'_>, entries: &[&Entry]) {
+    for entry in entries {
+        if r.enabled_services.get(&entry.key) != Some(&true) {
+            continue;
+        }
+        if let Some(name) = entry.node.entry("container_name").and_then(Node::scalar) {
+            r.container_names.insert(name.to_owned(), entry.key.clone());
+        }
+        r.has_own_proxy |= service::ports::publishes_http_port(&entry.node);
+    }
 }
 
 /// Adds the aliases of `links` to the linked services. If a linked service shares the network of another

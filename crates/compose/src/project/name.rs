@@ -31,12 +31,16 @@ pub(crate) fn project_name(
     if let Some(node) = trees.iter().rev().find_map(|(_, tree)| name_node(tree)) {
         let mut node = node.clone();
         interpolation::interpolate(&mut node, Variables::Known(variables), log, &mut 0);
-        let name = node.scalar().unwrap_or_default().parse::<ProjectName>();
-        return name.map_err(|e| log.error(node.at, e.to_string())).ok();
+        let text = node.scalar().unwrap_or_default();
+        if node.scalar() != Some("") {
+            let normalized = valid_name_part(text).parse().ok();
+            let name = normalized.map_or_else(|| text.parse::<ProjectName>(), Ok);
+            return name.map_err(|e| log.error(node.at, e.to_string())).ok();
+        }
     }
-    let folder = folder.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
-    let name = valid_name_part(folder).parse::<ProjectName>();
+    let name = name_of_folder(folder).parse::<ProjectName>();
     if name.is_err() {
+        let folder = last_component(folder);
         let message =
             format!("the folder name `{}` cannot be used as a project name", sanitize(folder));
         log.error_with_help(
@@ -48,7 +52,26 @@ pub(crate) fn project_name(
     name.ok()
 }
 
-/// Converts a folder name into a project name as Docker Compose does: in lower case, without unsupported characters.
+/// Returns the default name of the project in a folder.
+pub fn name_of_folder(folder: &str) -> String {
+    valid_name_part(last_component(folder))
+}
+
+fn last_component(path: &str) -> &str {
+    path.trim_end_matches('/').rsplit('/').next().unwrap_or_default()
+}
+
+/// Warns that the project is named after a link, so that its name depends on how the user reaches the folder.
+pub(crate) fn warn_about_link(link: &str, folder: &str, log: &mut DiagnosticLog) {
+    let message = format!(
+        "the project is named after `{}`, a symbolic link to `{}`; set a top-level `name:` to keep the name on every path",
+        sanitize(link),
+        sanitize(folder)
+    );
+    log.warn(Location::whole_file(0), message);
+}
+
+/// Converts a text into a project name as Docker Compose does: in lower case, without unsupported characters.
 fn valid_name_part(folder: &str) -> String {
     let lower = folder.to_lowercase();
     let fit =

@@ -7,11 +7,11 @@ use crate::yaml::tree::{Entry, Node};
 use std::collections::BTreeSet;
 
 /// Determines which services are enabled. Logs an error for a profile from `--profile` that no service has.
-pub(crate) fn select_services(r: &mut Reader<'_>, entries: &[Entry]) {
+pub(crate) fn select_services(r: &mut Reader<'_>, entries: &[&Entry]) {
     let mut known_profiles: BTreeSet<String> = BTreeSet::new();
     let profiles = std::mem::take(&mut r.options.profiles);
     let active = profiles.active();
-    for entry in entries.iter().filter(|e| !e.key.starts_with("x-")) {
+    for entry in entries {
         let service_profiles =
             entry.node.entry("profiles").map(|n| profile_names(r, n)).unwrap_or_default();
         let enabled = service_profiles.is_empty()
@@ -34,16 +34,6 @@ pub(crate) fn select_services(r: &mut Reader<'_>, entries: &[Entry]) {
 }
 
 fn profile_names(r: &mut Reader<'_>, node: &Node) -> Vec<String> {
-    let valid = |text: &str| {
-        let valid = text.starts_with(|c: char| c.is_ascii_alphanumeric())
-            && text.len() <= crate::limits::MAX_NAME_BYTES
-            && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"_.-".contains(&b));
-        if valid {
-            Ok(text.to_owned())
-        } else {
-            Err("a name of letters, digits, `_`, `.` and `-`".to_owned())
-        }
-    };
     let items = r.items(node, "profiles", true);
-    items.iter().filter_map(|item| r.scalar(item, "profiles", valid)).collect()
+    items.iter().filter_map(|item| r.scalar(item, "profiles", |name| Ok(name.to_owned()))).collect()
 }

@@ -6,6 +6,7 @@ use crate::diagnostics::{Location, is_unprintable, sanitize, suggestion};
 use crate::limits::{MAX_LABEL_BYTES, MAX_LABELS, MAX_LIST_ITEMS};
 use crate::reader::Reader;
 use crate::yaml::tree::{Entry, Node, Value};
+use crate::yaml::{plain_scalar, scalar};
 use std::collections::BTreeMap;
 
 /// The known keys of a map.
@@ -119,7 +120,22 @@ impl Reader<'_> {
 
     /// Returns a boolean.
     pub(crate) fn boolean(&mut self, fields: &Fields<'_>, key: &str) -> Option<bool> {
-        self.value(fields, key, crate::yaml::scalar::boolean)
+        self.value(fields, key, scalar::boolean)
+    }
+
+    /// Returns a file mode. YAML reads a number without quotes and without a leading zero as decimal.
+    pub(crate) fn mode(&mut self, fields: &Fields<'_>, key: &str) -> Option<u32> {
+        let node = fields.get(key)?;
+        let plain = node.plain_scalar().filter(|text| !text.starts_with('0'));
+        let number = plain.and_then(plain_scalar::integer).and_then(|n| u32::try_from(n).ok());
+        let Some(mode) = number.filter(|n| *n <= 0o7777) else {
+            return self.scalar(node, key, scalar::mode);
+        };
+        let message = format!(
+            "`{key}`: {mode} is a decimal number and means 0{mode:o}; octal needs a leading zero"
+        );
+        self.log.warn(node.at, message);
+        Some(mode)
     }
 
     /// Returns the items of a list. With `single`, a single value counts as a list of one item.
@@ -148,7 +164,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Returns the items of a list, or a single value, parsed by `parse`.
+    /// Returns the items of a list, or a single value, parsed by `parse`. Empty texts are left out.
     pub(crate) fn list<T>(
         &mut self,
         fields: &Fields<'_>,
@@ -156,8 +172,8 @@ impl Reader<'_> {
         parse: impl Fn(&str) -> Result<T, String>,
     ) -> Vec<T> {
         let Some(node) = fields.get(key) else { return Vec::new() };
-        let items = self.items(node, key, true);
-        items.iter().filter_map(|item| self.scalar(item, key, &parse)).collect()
+        let items = self.items(node, key, true).iter().filter(|item| item.scalar() != Some(""));
+        items.filter_map(|item| self.scalar(item, key, &parse)).collect()
     }
 
     /// Logs an error if a list is longer than a canonical document may have.
@@ -175,7 +191,8 @@ impl Reader<'_> {
                 let value = match &entry.node.value {
                     Value::Null => None,
                     _ => match self.scalar(&entry.node, parent_key, |s| Ok(s.to_owned())) {
-                        Some(value) => Some(value),
+                        Some(text) if entry.node.is_plain => Some(self.plain_text(entry, text)),
+                        Some(text) => Some(text),
                         None => continue,
                     },
                 };
@@ -197,6 +214,22 @@ impl Reader<'_> {
             pairs.push(Pair { key, value, at: item.at });
         }
         pairs
+    }
+
+    /// Returns the text that Docker Compose uses for a value without quotes, and warns if a number changes.
+    fn plain_text(&mut self, entry: &Entry, text: String) -> String {
+        if matches!(text.as_str(), "True" | "TRUE" | "False" | "FALSE") {
+            return text.to_ascii_lowercase();
+        }
+        let Some(number) = plain_scalar::number_text(&text).filter(|n| *n != text) else {
+            return text;
+        };
+        let message = format!(
+            "the value of `{}` is read as a number, which changes its spelling; put it in quotes to keep it",
+            sanitize(&entry.key)
+        );
+        self.log.warn(entry.node.at, message);
+        number
     }
 
     /// Returns the pairs of a map or list as labels, within their limits. An absent value becomes an empty

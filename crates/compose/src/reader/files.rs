@@ -6,6 +6,7 @@
 use crate::diagnostics::{DiagnosticLog, Location, sanitize};
 use crate::limits::MAX_COMPOSE_BYTES;
 use crate::reader::{PackFiles, ReadFile, Reader, host_path};
+use crate::yaml::source_file::SourceFile;
 
 const OUTSIDE_HELP: &str = "copy the file into the folder, or allow access with `--allow-host`";
 
@@ -14,6 +15,8 @@ const OUTSIDE_HELP: &str = "copy the file into the folder, or allow access with 
 pub(crate) struct ProjectFiles<'a> {
     /// Absolute path of the project folder.
     pub(crate) folder: &'a str,
+    /// The deployer's home folder, for paths that start with `~/`.
+    pub(crate) home: Option<&'a str>,
     /// Reads a file.
     pub(crate) read: ReadFile<'a>,
     /// Packs a file or folder.
@@ -36,6 +39,7 @@ impl ProjectFiles<'_> {
             log.error(at, format!("`{name}`: remote files are not supported; copy the file into the project folder"));
             return None;
         }
+        let path = &self.expand_home(path);
         match host_path::normalize_relative(path).or_else(|| self.relative_to_folder(path)) {
             Some(inside) => Some(inside),
             None if self.allow_outside => Some(path.to_owned()),
@@ -48,6 +52,22 @@ impl ProjectFiles<'_> {
                 None
             }
         }
+    }
+
+    fn expand_home(&self, path: &str) -> String {
+        match (self.home, path.strip_prefix("~/")) {
+            (Some(home), Some(rest)) => format!("{home}/{rest}"),
+            _ => path.to_owned(),
+        }
+    }
+
+    /// Returns the absolute form of a path.
+    pub(crate) fn absolute(&self, path: &str) -> String {
+        let path = self.expand_home(path);
+        if path.starts_with('/') {
+            return path;
+        }
+        format!("{}/{path}", self.folder.trim_end_matches('/'))
     }
 
     /// Returns the part of an absolute path below the project folder.
@@ -87,17 +107,16 @@ impl ProjectFiles<'_> {
         }
     }
 
-    /// Returns the contents of a file as text.
-    pub(crate) fn read_text(
+    /// Like `read_bytes`, for a text file.
+    pub(crate) fn read_file(
         &self,
         path: &str,
         required: bool,
         at: Location,
         log: &mut DiagnosticLog,
-    ) -> Option<String> {
+    ) -> Option<SourceFile> {
         let bytes = self.read_bytes(path, required, at, log)?;
-        let text = String::from_utf8(bytes);
-        text.map_err(|_| log.error(at, format!("`{}` is not valid UTF-8", sanitize(path)))).ok()
+        Some(SourceFile { name: path.to_owned(), bytes })
     }
 }
 

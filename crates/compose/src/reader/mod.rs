@@ -70,6 +70,10 @@ pub(crate) struct Reader<'a> {
     pub(crate) service_disabled: bool,
     /// All services of the project, and whether their profiles enable them.
     pub(crate) enabled_services: BTreeMap<String, bool>,
+    /// Services by their `container_name`.
+    pub(crate) container_names: BTreeMap<String, String>,
+    /// A service of the project publishes port 80 or 443, so Traefik labels are meant for the project's own proxy.
+    pub(crate) has_own_proxy: bool,
     /// Dependencies between services that need each other, with the location of the reference.
     pub(crate) dependencies: Vec<(String, String, Location)>,
     /// Pairs of services whose replicas must run on the same node, with the location of the reference.
@@ -105,6 +109,8 @@ impl<'a> Reader<'a> {
             section_path: String::new(),
             service_disabled: false,
             enabled_services: BTreeMap::new(),
+            container_names: BTreeMap::new(),
+            has_own_proxy: false,
             dependencies: Vec::new(),
             colocated_services: Vec::new(),
             current_service: ServiceValues::default(),
@@ -124,17 +130,19 @@ impl<'a> Reader<'a> {
 /// The active profiles.
 #[derive(Default)]
 pub(crate) struct Profiles {
-    /// Profiles from `--profile`. Each must exist.
+    /// Profiles from `--profile`, which replace those of the environment. Each must exist.
     pub(crate) requested: Vec<String>,
     /// Profiles from `COMPOSE_PROFILES`, separated by commas.
     pub(crate) environment: String,
 }
 
 impl Profiles {
-    /// Returns the names of all active profiles.
+    /// Returns the names of the active profiles. Without any, the profile with the empty name is active.
     pub(crate) fn active(&self) -> BTreeSet<&str> {
-        let environment = self.environment.split(',').map(str::trim).filter(|p| !p.is_empty());
-        self.requested.iter().map(String::as_str).chain(environment).collect()
+        if self.requested.is_empty() {
+            return self.environment.split(',').map(str::trim).collect();
+        }
+        self.requested.iter().map(String::as_str).collect()
     }
 }
 

@@ -12,7 +12,7 @@ pub struct Build {
     pub service: String,
     /// The image name from the file. If absent, the name is derived from project, service and content.
     pub image: Option<String>,
-    /// Absolute path of the build context.
+    /// Absolute path of the build context, or the URL of a repository or archive.
     pub context: String,
     /// Path of the Dockerfile, relative to the context.
     pub dockerfile: Option<String>,
@@ -32,6 +32,48 @@ pub struct Build {
     pub no_cache: bool,
     /// Whether to pull newer versions of base images.
     pub pull: bool,
+    /// Whether each deployment builds the image, even if it has a name.
+    pub on_every_deploy: bool,
+    /// Platform of the image.
+    pub platform: Option<String>,
+    /// Further contexts by name: absolute paths, URLs, or `docker-image://` references.
+    pub additional_contexts: BTreeMap<String, String>,
+    /// Secrets for `RUN --mount=type=secret`, by ID.
+    pub secrets: BTreeMap<String, BuildSecret>,
+    /// SSH agents or keys for `RUN --mount=type=ssh`: `ID` or `ID=PATH`.
+    pub ssh: Vec<String>,
+    /// Entries of `/etc/hosts` for `RUN` instructions: `NAME:ADDRESS`.
+    pub extra_hosts: Vec<String>,
+    /// Size of `/dev/shm` for `RUN` instructions, in bytes.
+    pub shm_size: Option<u64>,
+}
+
+/// A secret of a build. The `Debug` output omits its value.
+#[derive(Clone, PartialEq, Eq)]
+pub enum BuildSecret {
+    /// Absolute path of a file.
+    File(String),
+    /// Value of a variable.
+    Value(String),
+}
+
+impl BuildSecret {
+    /// Returns the value, unless it is in a file.
+    pub fn value(&self) -> Option<&str> {
+        match self {
+            Self::File(_) => None,
+            Self::Value(value) => Some(value),
+        }
+    }
+}
+
+impl fmt::Debug for BuildSecret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::File(path) => f.debug_tuple("File").field(path).finish(),
+            Self::Value(_) => f.write_str("Value(..)"),
+        }
+    }
 }
 
 /// Contents of secrets, configs and bundles that come from files or variables of the deployer. The `Debug` output

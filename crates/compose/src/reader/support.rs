@@ -184,6 +184,8 @@ impl Reader<'_> {
     }
 
     fn log_unknown_key(&mut self, entry: &Entry, section: Section) {
+        // Docker Compose checks the keys of disabled services too.
+        let was_muted = self.log.set_muted(false);
         let key = sanitize(&entry.key);
         match self.suggest(&entry.key, keys_of(section).iter().map(|(name, _)| *name)) {
             Some(similar) => {
@@ -191,6 +193,7 @@ impl Reader<'_> {
             }
             None => self.log.error(entry.at, format!("unknown key `{key}`")),
         }
+        self.log.set_muted(was_muted);
     }
 
     /// Suggests the name that was probably meant. Once diagnostics are only counted, no suggestion is

@@ -5,6 +5,7 @@ use crate::diagnostics::suggestion::not_declared_message;
 use crate::diagnostics::{Location, sanitize};
 use crate::keys::Section;
 use crate::limits::{MAX_CONTENT_BYTES, MAX_PROJECT_CONTENT_BYTES};
+use crate::reader::results::BuildSecret;
 use crate::reader::{Fields, Reader};
 use crate::resources::external;
 use crate::yaml::tree::Entry;
@@ -30,7 +31,7 @@ pub(crate) fn read_declarations(r: &mut Reader<'_>, top: &Fields<'_>) -> Declare
     let mut all = DeclaredContents::new();
     for (kind, parent_key, _) in KINDS {
         let Some(node) = top.get(parent_key) else { continue };
-        for entry in r.map_entries(node, parent_key).iter().filter(|e| !e.key.starts_with("x-")) {
+        for entry in r.map_entries(node, parent_key) {
             match parse_name(kind, &entry.key) {
                 Ok(name) => {
                     let source = read_source(r, entry, kind, parent_key);
@@ -130,16 +131,7 @@ pub(crate) fn resolve_reference(
     at: Location,
     all: &DeclaredContents,
 ) -> Option<(ContentKey, Option<ContentName>)> {
-    let key = source.parse().ok().map(|name| ContentKey { kind, name });
-    let Some((content, declared)) = key.and_then(|key| all.get(&key).map(|d| (key, d))) else {
-        let names = all.keys().filter(|k| k.kind == kind).map(|k| k.name.as_str());
-        let similar = r.suggest(source, names);
-        r.log.error(
-            at,
-            not_declared_message(&kind.to_string(), source, similar, &format!("{kind}s")),
-        );
-        return None;
-    };
+    let (content, declared) = look_up(r, kind, source, at, all)?;
     if !r.service_disabled {
         r.used_contents.insert(content.clone());
     }
@@ -148,6 +140,47 @@ pub(crate) fn resolve_reference(
         _ => None,
     };
     Some((content, external))
+}
+
+fn look_up<'d>(
+    r: &mut Reader<'_>,
+    kind: ContentKind,
+    name: &str,
+    at: Location,
+    all: &'d DeclaredContents,
+) -> Option<(ContentKey, &'d DeclaredContent)> {
+    let key = name.parse().ok().map(|name| ContentKey { kind, name });
+    let found = key.and_then(|key| all.get(&key).map(|d| (key, d)));
+    if found.is_none() {
+        let names = all.keys().filter(|k| k.kind == kind).map(|k| k.name.as_str());
+        let similar = r.suggest(name, names);
+        r.log
+            .error(at, not_declared_message(&kind.to_string(), name, similar, &format!("{kind}s")));
+    }
+    found
+}
+
+/// Returns a secret for a build on the deployer's machine. The cluster does not get it.
+pub(crate) fn build_secret(
+    r: &mut Reader<'_>,
+    name: &str,
+    at: Location,
+    all: &DeclaredContents,
+) -> Option<BuildSecret> {
+    let (key, declared) = look_up(r, ContentKind::Secret, name, at, all)?;
+    let source = declared.source.as_ref()?;
+    if let ContentSource::External(_) = source {
+        let help = "declare it with `file` or `environment`";
+        r.log.error_with_help(at, format!("a build cannot use the external {key}"), help);
+        return None;
+    }
+    let content = load_content(r, &key, source, declared.at)?;
+    Some(match source {
+        ContentSource::File(path) => {
+            BuildSecret::File(r.options.deployer.as_ref()?.files.absolute(path))
+        }
+        _ => BuildSecret::Value(String::from_utf8_lossy(&content).into_owned()),
+    })
 }
 
 /// Returns the used secrets and configs with their sources, and reads their contents into the reader.

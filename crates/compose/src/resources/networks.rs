@@ -34,7 +34,7 @@ pub(crate) fn read_networks(
     let mut all: BTreeMap<String, DeclaredNetwork> =
         [(DEFAULT_NETWORK.to_owned(), DeclaredNetwork::default())].into();
     let Some(node) = top.get("networks") else { return all };
-    for entry in r.map_entries(node, "networks").iter().filter(|e| !e.key.starts_with("x-")) {
+    for entry in r.map_entries(node, "networks") {
         // Network names follow the rule for volume names; the error says "network name".
         match entry.key.parse::<VolumeName>() {
             Ok(_) => {
@@ -53,7 +53,7 @@ fn network(r: &mut Reader<'_>, node: &Node, key: &str) -> DeclaredNetwork {
     r.section_path = format!("networks.{key}");
     let fields = r.fields(node, "networks", Section::Network);
     let (external, old_name) = external(r, &fields);
-    let named = r.value(&fields, "name", |text| {
+    let named = r.non_empty(&fields, "name", |text| {
         let name = single_line_text(text)?;
         // Network names in the engine follow the same rule as node names here.
         name.parse::<NodeName>().map_err(|_| "a name of letters, digits, `_`, `.` and `-`")?;
@@ -99,9 +99,10 @@ fn subnets(r: &mut Reader<'_>, fields: &Fields<'_>) -> Vec<Subnet> {
     for item in r.items(list, "config", false) {
         let pool = r.fields(item, "config", Section::IpamPool);
         for key in ["ip_range", "gateway"] {
-            r.value(&pool, key, check_address);
+            r.non_empty(&pool, key, check_address);
         }
-        let subnet = r.value(&pool, "subnet", |text| check_address(text).map(|()| text.to_owned()));
+        let subnet =
+            r.non_empty(&pool, "subnet", |text| check_address(text).map(|()| text.to_owned()));
         subnets.extend(subnet.and_then(|text| text.parse::<Subnet>().ok()));
     }
     subnets

@@ -2,7 +2,7 @@
 
 use crate::diagnostics::{Location, sanitize};
 use crate::keys::Section;
-use crate::reader::{Fields, Reader, host_path, single_line_text};
+use crate::reader::{Fields, Reader, host_path};
 use crate::resources::external;
 use crate::yaml::tree::Node;
 use model::{NodeName, VolumeName, VolumeSpec};
@@ -15,7 +15,7 @@ pub(crate) fn read_volumes(
 ) -> BTreeMap<VolumeName, VolumeSpec> {
     let mut volumes = BTreeMap::new();
     let Some(node) = top.get("volumes") else { return volumes };
-    for entry in r.map_entries(node, "volumes").iter().filter(|e| !e.key.starts_with("x-")) {
+    for entry in r.map_entries(node, "volumes") {
         match entry.key.parse::<VolumeName>() {
             Ok(name) => {
                 let spec = read_volume(r, &entry.node, entry.at, &entry.key);
@@ -31,7 +31,7 @@ fn read_volume(r: &mut Reader<'_>, node: &Node, at: Location, key: &str) -> Volu
     r.section_path = format!("volumes.{key}");
     let fields = r.fields(node, "volumes", Section::Volume);
     let (external, old_name) = external(r, &fields);
-    let name = r.value(&fields, "name", single_line_text).or(old_name);
+    let name = r.text(&fields, "name").or(old_name);
     if let Some(name) = &name {
         // Volume names in the engine follow the same rule as node names here.
         if name.parse::<NodeName>().is_err() {

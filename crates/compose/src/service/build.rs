@@ -3,11 +3,11 @@
 //!
 //! Images are built on the deployer's machine.
 
-use crate::diagnostics::sanitize;
 use crate::keys::Section;
 use crate::reader::results::Build;
-use crate::reader::{Fields, Reader, single_line_text};
-use crate::service::{environment, unsupported};
+use crate::reader::{Fields, Pair, Reader, files, single_line_text};
+use crate::resources::contents::{DeclaredContents, build_secret};
+use crate::service::{container, environment, unsupported};
 use crate::yaml::scalar;
 use crate::yaml::tree::{Entry, Node, Value};
 use model::ServiceName;
@@ -19,9 +19,10 @@ pub(crate) fn read_build(
     fields: &Fields<'_>,
     name: &ServiceName,
     entry: &Entry,
+    secrets: &DeclaredContents,
 ) -> Option<String> {
-    let has_image = fields.get("image").is_some();
-    let build = fields.get("build").and_then(|node| parse_build(r, node, name));
+    let has_image = fields.non_empty("image").is_some();
+    let build = fields.get("build").and_then(|node| parse_build(r, node, name, secrets));
     let ignored = r.options.ignore.contains("provider");
     let provided = fields.get("provider").is_some() && !ignored;
     if !has_image && fields.get("build").is_none() && !provided {
@@ -35,7 +36,10 @@ pub(crate) fn read_build(
     unsupported::check_develop(r, fields);
     unsupported::check_unsupported_keys(r, fields);
     let mut build = build?;
-    build.image = fields.get("image").and_then(Node::scalar).map(str::to_owned);
+    let text = |key: &str| fields.non_empty(key).and_then(Node::scalar);
+    build.image = text("image").map(str::to_owned);
+    build.platform = text("platform").map(str::to_owned);
+    build.on_every_deploy = text("pull_policy") == Some("build");
     let image_name =
         r.options.deployer.as_ref().and_then(|d| d.built_images.get(name.as_str()).cloned());
     let image_name = image_name.unwrap_or_else(|| format!("{}-{name}", r.project).to_lowercase());
@@ -47,16 +51,21 @@ pub(crate) fn read_build(
 
 /// Parses the context path or map. Returns `None` for a canonical document, whose images have been built
 /// already.
-fn parse_build(r: &mut Reader<'_>, node: &Node, name: &ServiceName) -> Option<Build> {
+fn parse_build(
+    r: &mut Reader<'_>,
+    node: &Node,
+    name: &ServiceName,
+    secrets: &DeclaredContents,
+) -> Option<Build> {
     let mut build = Build { service: name.to_string(), ..Build::default() };
     let Value::Map(_) = &node.value else {
-        build.context = r.scalar(node, "build", single_line_text)?;
-        return with_absolute_context(r, node, build);
+        let context = r.scalar(node, "build", single_line_text)?;
+        return Some(Build { context: absolute_context(r, &context)?, ..build });
     };
     let inner = r.fields(node, "build", Section::Build);
-    build.context = r.text(&inner, "context").unwrap_or_else(|| ".".to_owned());
+    let context = r.text(&inner, "context").unwrap_or_else(|| ".".to_owned());
     build.dockerfile = r.text(&inner, "dockerfile");
-    build.dockerfile_inline = r.text(&inner, "dockerfile_inline");
+    build.dockerfile_inline = r.non_empty(&inner, "dockerfile_inline", |text| Ok(text.to_owned()));
     build.target = r.text(&inner, "target");
     build.network = r.text(&inner, "network");
     build.no_cache = r.boolean(&inner, "no_cache").unwrap_or(false);
@@ -71,54 +80,93 @@ fn parse_build(r: &mut Reader<'_>, node: &Node, name: &ServiceName) -> Option<Bu
     if let Some(at) = inner.at("dockerfile").filter(|_| build.dockerfile_inline.is_some()) {
         r.log.error(at, "`dockerfile` and `dockerfile_inline` cannot be used together");
     }
+    build.extra_hosts = container::extra_hosts(r, &inner);
+    build.shm_size = r.value(&inner, "shm_size", scalar::bytes);
+    read_additional_contexts(r, &inner, &mut build);
+    read_secrets(r, &inner, secrets, &mut build);
+    read_ssh(r, &inner, &mut build);
     check_unused_keys(r, &inner);
-    with_absolute_context(r, node, build)
+    Some(Build { context: absolute_context(r, &context)?, ..build })
 }
 
-/// Makes the context path absolute. Remote contexts are refused.
-fn with_absolute_context(r: &mut Reader<'_>, node: &Node, mut build: Build) -> Option<Build> {
-    let deployer = r.options.deployer.as_ref()?;
-    let remote = ["://", "git@"].iter().any(|mark| build.context.contains(mark));
-    if remote {
-        let message = format!(
-            "`build`: remote contexts such as `{}` are not supported",
-            sanitize(&build.context)
-        );
-        r.log.error_with_help(node.at, message, "download the context and set its folder");
-        return None;
+/// Makes the path of a context absolute. The builder fetches remote contexts itself.
+fn absolute_context(r: &Reader<'_>, context: &str) -> Option<String> {
+    let project_files = r.options.deployer.as_ref()?.files;
+    Some(if files::is_remote(context) {
+        context.to_owned()
+    } else {
+        project_files.absolute(context)
+    })
+}
+
+fn read_additional_contexts(r: &mut Reader<'_>, inner: &Fields<'_>, build: &mut Build) {
+    let Some(node) = inner.get("additional_contexts") else { return };
+    for Pair { key, value, at } in r.key_value_pairs(node, "additional_contexts") {
+        match value.as_deref() {
+            None | Some("") => r.log.error(at, "`additional_contexts`: expected `NAME=CONTEXT`"),
+            Some(context) if context.starts_with("service:") => r.refuse_value(
+                at,
+                "build.additional_contexts",
+                "the image of another service cannot be a build context",
+                "give that service an `image`, list it first, and write `docker-image://IMAGE`",
+            ),
+            Some(context) => {
+                build.additional_contexts.extend(absolute_context(r, context).map(|c| (key, c)));
+            }
+        }
     }
-    if !build.context.starts_with('/') {
-        let folder = deployer.files.folder.trim_end_matches('/');
-        build.context = format!("{folder}/{}", build.context);
+}
+
+fn read_secrets(
+    r: &mut Reader<'_>,
+    inner: &Fields<'_>,
+    declared: &DeclaredContents,
+    build: &mut Build,
+) {
+    let Some(node) = inner.get("secrets") else { return };
+    for item in r.items(node, "secrets", false) {
+        let (source, target) = if let Value::Map(_) = item.value {
+            let secret = r.fields(item, "secrets", Section::BuildSecret);
+            r.mode(&secret, "mode");
+            if secret.non_empty("source").is_none() {
+                r.log.error(item.at, "`secrets` needs a `source`");
+            }
+            (r.text(&secret, "source"), r.text(&secret, "target"))
+        } else {
+            (r.scalar(item, "secrets", single_line_text), None)
+        };
+        let Some(source) = source else { continue };
+        if let Some(secret) = build_secret(r, &source, item.at, declared) {
+            build.secrets.insert(target.unwrap_or(source), secret);
+        }
     }
-    Some(build)
+}
+
+/// Reads `ssh`, which lets the Dockerfile use the deployer's SSH keys.
+fn read_ssh(r: &mut Reader<'_>, inner: &Fields<'_>, build: &mut Build) {
+    let Some(node) = inner.get("ssh") else { return };
+    for Pair { key, value, at } in r.key_value_pairs(node, "ssh") {
+        if !r.options.allow_host {
+            let message = "`ssh` lets the Dockerfile use the SSH keys of this machine";
+            r.log.error_with_help(at, message, "allow it with `--allow-host`");
+        }
+        let path =
+            value.filter(|path| !path.is_empty()).and_then(|path| absolute_context(r, &path));
+        build.ssh.push(path.map_or_else(|| key.clone(), |path| format!("{key}={path}")));
+    }
 }
 
 /// Checks the syntax of keys that are not passed to the builder.
 fn check_unused_keys(r: &mut Reader<'_>, inner: &Fields<'_>) {
     r.text(inner, "isolation");
     r.boolean(inner, "privileged");
-    r.value(inner, "shm_size", scalar::bytes);
     for key in ["cache_to", "entitlements", "tags", "platforms"] {
         r.list(inner, key, single_line_text);
-    }
-    for key in ["additional_contexts", "ssh"] {
-        if let Some(node) = inner.get(key).filter(|n| key != "ssh" || n.scalar().is_none()) {
-            r.key_value_pairs(node, key);
-        }
     }
     if let Some(node) = inner.get("ulimits") {
         for limit in r.map_entries(node, "ulimits") {
             if let Value::Map(_) = limit.node.value {
                 r.fields(&limit.node, "ulimits", Section::BuildUlimit);
-            }
-        }
-    }
-    if let Some(node) = inner.get("secrets") {
-        for item in r.items(node, "secrets", false) {
-            if let Value::Map(_) = item.value {
-                let secret = r.fields(item, "secrets", Section::BuildSecret);
-                r.value(&secret, "mode", scalar::mode);
             }
         }
     }

@@ -9,6 +9,9 @@ use crate::yaml::tree::{Node, Value};
 use model::{ContainerSpec, Image, Logging, Mount, PullPolicy};
 use std::collections::BTreeMap;
 
+/// Maximum length of a host name in Linux, in bytes.
+const MAX_HOSTNAME_BYTES: usize = 64;
+
 /// Reads the settings of the containers, except for `files` and `hooks`. The mounts are given.
 pub(crate) fn read_container(
     r: &mut Reader<'_>,
@@ -50,7 +53,7 @@ fn labels(r: &mut Reader<'_>, fields: &Fields<'_>) -> BTreeMap<String, String> {
 
 fn image(r: &mut Reader<'_>, fields: &Fields<'_>) -> Image {
     Image {
-        reference: r.value(fields, "image", parse_image_reference).unwrap_or_default(),
+        reference: r.non_empty(fields, "image", parse_image_reference).unwrap_or_default(),
         resolved: resolved(r, fields),
         pull: read_pull_policy(r, fields),
     }
@@ -81,19 +84,9 @@ fn read_pull_policy(r: &mut Reader<'_>, fields: &Fields<'_>) -> PullPolicy {
     let at = fields.at("pull_policy").unwrap_or(fields.at);
     match policy.as_str() {
         "always" => PullPolicy::Always,
-        "never" => PullPolicy::Never,
+        "never" | "build" => PullPolicy::Never,
         "missing" | "if_not_present" => PullPolicy::Missing,
-        "build" => {
-            let reason = "images are not built during a deployment";
-            r.refuse_key(
-                at,
-                "pull_policy",
-                reason,
-                "build the image first, and remove `pull_policy`",
-            );
-            PullPolicy::Never
-        }
-        other if other == "daily" || other == "weekly" || other.starts_with("every_") => {
+        other if matches!(other, "daily" | "weekly" | "refresh") || other.starts_with("every_") => {
             let how = format!(
                 "`{other}` is treated as `missing`; images are resolved once per deployment"
             );
@@ -125,7 +118,13 @@ pub(crate) fn read_command_words(
 ) -> Option<Vec<String>> {
     if let Value::Scalar(line) = &node.value {
         return match command_line::split(line) {
-            Ok(words) => {
+            Ok(command_line::CommandLine { words, operator }) => {
+                if let Some(operator) = operator {
+                    let message = format!(
+                        "`{key}` ends at `{operator}`, because no shell runs it; to run all of it, write `sh -c \"...\"`"
+                    );
+                    r.log.warn(node.at, message);
+                }
                 r.check_item_count(node.at, key, words.len());
                 Some(words)
             }
@@ -146,7 +145,12 @@ pub(crate) fn read_texts(r: &mut Reader<'_>, node: &Node, key: &str) -> Vec<Stri
 
 fn read_hostname(r: &mut Reader<'_>, fields: &Fields<'_>) -> Option<String> {
     let node = fields.non_empty("hostname")?;
-    templates::expand_and_check(r, node, "hostname", parse_hostname)
+    // The engine accepts any text that the kernel accepts.
+    let check = |text: &str| match single_line_text(text) {
+        Ok(name) if name.len() <= MAX_HOSTNAME_BYTES => Ok(name),
+        _ => Err(format!("a host name of at most {MAX_HOSTNAME_BYTES} bytes")),
+    };
+    templates::expand_and_check(r, node, "hostname", check)
 }
 
 /// Parses a host name.
@@ -169,7 +173,7 @@ fn parse_signal(text: &str) -> Result<String, String> {
 }
 
 /// Reads `name:address`, `name=address`, or a map. A name may have several addresses.
-fn extra_hosts(r: &mut Reader<'_>, fields: &Fields<'_>) -> Vec<String> {
+pub(crate) fn extra_hosts(r: &mut Reader<'_>, fields: &Fields<'_>) -> Vec<String> {
     let Some(node) = fields.get("extra_hosts") else { return Vec::new() };
     let mut hosts: Vec<Pair> = Vec::new();
     if let Value::Map(entries) = &node.value {

@@ -4,7 +4,6 @@ use crate::diagnostics::{Location, sanitize};
 use crate::keys::Section;
 use crate::reader::{Fields, Reader, host_path, single_line_text};
 use crate::resources::contents::{DeclaredContents, KINDS, resolve_reference};
-use crate::yaml::scalar;
 use crate::yaml::tree::{Node, Value};
 use model::{ContentKind, ContentMount, Mount};
 use std::collections::BTreeSet;
@@ -57,7 +56,7 @@ fn read_content_mount(
         target = r.text(&inner, "target");
         uid = r.value(&inner, "uid", parse_id);
         gid = r.value(&inner, "gid", parse_id);
-        mode = r.value(&inner, "mode", scalar::mode);
+        mode = r.mode(&inner, "mode");
         r.text(&inner, "source")
     } else {
         r.scalar(item, parent_key, single_line_text)

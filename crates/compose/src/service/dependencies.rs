@@ -30,7 +30,7 @@ pub(crate) fn read_depends_on(
     let Some(node) = fields.get("depends_on") else { return Vec::new() };
     let mut dependencies = Vec::new();
     if let Value::Map(entries) = &node.value {
-        for entry in entries.iter().filter(|e| !e.key.starts_with("x-")) {
+        for entry in entries {
             let inner = r.fields(&entry.node, "depends_on", Section::DependsOn);
             let conditions = [
                 ("service_started", DependencyCondition::Started),
@@ -88,11 +88,13 @@ fn is_enabled(r: &mut Reader<'_>, service: &str, at: Location, required: bool) -
     }
 }
 
-/// Returns the aliases from `links`, each with the name of the linked service.
+/// Returns the aliases from `links`, each with the name of the linked service, and adds these services to
+/// `depends_on`.
 pub(crate) fn read_links(
     r: &mut Reader<'_>,
     fields: &Fields<'_>,
     name: &ServiceName,
+    depends_on: &mut Vec<Dependency>,
 ) -> Vec<(String, String)> {
     let Some(node) = fields.get("links") else { return Vec::new() };
     let mut aliases = Vec::new();
@@ -103,6 +105,13 @@ pub(crate) fn read_links(
             continue;
         }
         r.dependencies.push((name.to_string(), service.to_owned(), item.at));
+        if let Ok(service) = service.parse::<ServiceName>()
+            && let Err(position) = depends_on.binary_search_by(|d| d.service.cmp(&service))
+        {
+            let condition = DependencyCondition::Started;
+            depends_on
+                .insert(position, Dependency { service, condition, required: true, restart: true });
+        }
         if alias != service {
             match crate::service::container::parse_hostname(alias) {
                 Ok(alias) => aliases.push((service.to_owned(), alias)),
@@ -120,6 +129,7 @@ pub(crate) fn read_volumes_from(r: &mut Reader<'_>, fields: &Fields<'_>) {
         let Some(text) = r.scalar(item, "volumes_from", crate::reader::single_line_text) else {
             continue;
         };
+        let text = with_service_name(r, &text);
         if text.starts_with("container:") {
             r.log.error(item.at, "`volumes_from`: only services of this project are supported");
             continue;
@@ -137,6 +147,15 @@ pub(crate) fn read_volumes_from(r: &mut Reader<'_>, fields: &Fields<'_>) {
         let resource = SharedResource::Volumes { read_only: mode == "ro" };
         add_share(r, service, resource, item.at);
     }
+}
+
+/// Rewrites `container:NAME` to `service:SERVICE` if a service of the project has that `container_name`.
+fn with_service_name(r: &Reader<'_>, reference: &str) -> String {
+    let rewritten = reference.strip_prefix("container:").and_then(|rest| {
+        let (container, options) = rest.split_at(rest.find(':').unwrap_or(rest.len()));
+        Some(format!("service:{}{options}", r.container_names.get(container)?))
+    });
+    rewritten.unwrap_or_else(|| reference.to_owned())
 }
 
 /// Records that the current service shares a namespace or mounts of another service.
@@ -175,7 +194,7 @@ pub(crate) fn read_shared_namespace(
     mode: &str,
     at: Location,
 ) -> bool {
-    if let Some(service) = mode.strip_prefix("service:") {
+    if let Some(service) = with_service_name(r, mode).strip_prefix("service:") {
         let resource = match key {
             "network_mode" => Some(SharedResource::Network),
             "ipc" => Some(SharedResource::Ipc),

@@ -107,12 +107,15 @@ fn read_mode(r: &mut Reader<'_>, service: &Fields<'_>, deploy: &Fields<'_>) -> S
         "replicated-job" => {
             return ServiceMode::ReplicatedJob { total: replicas, concurrent: None };
         }
-        "global" | "global-job" if replicas.is_some() => {
-            let message = "runs one replica per node and cannot be used with `replicas`";
-            r.log.error(at, format!("`mode: {name}` {message}"));
+        "global" | "global-job" => {
+            if replicas.is_some() {
+                r.log.warn(
+                    at,
+                    format!("`replicas` has no effect: `mode: {name}` runs one replica per node"),
+                );
+            }
+            return if name == "global" { ServiceMode::Global } else { ServiceMode::GlobalJob };
         }
-        "global" => return ServiceMode::Global,
-        "global-job" => return ServiceMode::GlobalJob,
         other => {
             let allowed = ["replicated", "global", "replicated-job", "global-job"];
             let hint = crate::diagnostics::suggestion::hint(other, allowed.into_iter());
@@ -150,7 +153,10 @@ fn read_resources(r: &mut Reader<'_>, service: &Fields<'_>, deploy: &Fields<'_>)
     let reservations = r.fields(reservations, "reservations", Section::Reservations);
 
     let cpus = (r.value(service, "cpus", milli_cpus), r.value(&limits, "cpus", milli_cpus));
-    let memory = (r.value(service, "mem_limit", bytes), r.value(&limits, "memory", bytes));
+    let memory = (
+        r.value(service, "mem_limit", parse_memory_limit),
+        r.value(&limits, "memory", parse_memory_limit),
+    );
     let pids = (r.value(service, "pids_limit", parse_pids), r.value(&limits, "pids", parse_pids));
     let reserved =
         (r.value(service, "mem_reservation", bytes), r.value(&reservations, "memory", bytes));
@@ -160,7 +166,7 @@ fn read_resources(r: &mut Reader<'_>, service: &Fields<'_>, deploy: &Fields<'_>)
     let pids = single_setting(r, service.at("pids_limit"), "pids_limit", pids.0, pids.1).flatten();
     let reserved =
         single_setting(r, service.at("mem_reservation"), "mem_reservation", reserved.0, reserved.1);
-    let resources = Resources {
+    let mut resources = Resources {
         reserved_milli_cpus: r.value(&reservations, "cpus", milli_cpus).unwrap_or(0),
         reserved_memory: reserved.unwrap_or(0),
         // The engine uses zero for "no limit".
@@ -168,17 +174,29 @@ fn read_resources(r: &mut Reader<'_>, service: &Fields<'_>, deploy: &Fields<'_>)
         memory: memory.filter(|m| *m > 0),
         pids,
     };
-    check_reservations(r, &resources, deploy.at("resources").unwrap_or(service.at));
+    limit_reservations(r, &mut resources, deploy.at("resources").unwrap_or(service.at));
     resources
 }
 
-fn check_reservations(r: &mut Reader<'_>, resources: &Resources, at: Location) {
-    if resources.memory.is_some_and(|limit| limit < resources.reserved_memory) {
-        r.log.error(at, "the memory reservation exceeds the memory limit");
+/// Lowers reservations that exceed their limits.
+fn limit_reservations(r: &mut Reader<'_>, resources: &mut Resources, at: Location) {
+    for (name, reserved, limit) in [
+        ("memory", &mut resources.reserved_memory, resources.memory),
+        ("CPU", &mut resources.reserved_milli_cpus, resources.milli_cpus),
+    ] {
+        if let Some(limit) = limit.filter(|limit| limit < reserved) {
+            r.log.warn(
+                at,
+                format!("the {name} reservation exceeds the {name} limit; reserving the limit"),
+            );
+            *reserved = limit;
+        }
     }
-    if resources.milli_cpus.is_some_and(|limit| limit < resources.reserved_milli_cpus) {
-        r.log.error(at, "the CPU reservation exceeds the CPU limit");
-    }
+}
+
+/// Parses a memory limit. `-1` and `0` mean no limit.
+fn parse_memory_limit(text: &str) -> Result<u64, String> {
+    if text == "-1" { Ok(0) } else { bytes(text) }
 }
 
 /// Parses a process limit. `-1` and `0` mean no limit.
@@ -268,6 +286,9 @@ fn read_restart(r: &mut Reader<'_>, service: &Fields<'_>, deploy: &Fields<'_>) -
         ("none", RestartCondition::Never),
         ("on-failure", RestartCondition::OnFailure),
         ("any", RestartCondition::Any),
+        ("no", RestartCondition::Never),
+        ("always", RestartCondition::Any),
+        ("unless-stopped", RestartCondition::Any),
     ];
     let condition = r.one_of_words(&inner, "condition", &conditions);
     if let Some(at) =
@@ -294,8 +315,8 @@ fn parse_restart(text: &str) -> Result<RestartPolicy, String> {
     let default = RestartPolicy::default();
     let with = |condition| RestartPolicy { condition, ..default };
     match text {
-        "no" => Ok(with(RestartCondition::Never)),
-        "always" | "unless-stopped" => Ok(with(RestartCondition::Any)),
+        "no" | "none" => Ok(with(RestartCondition::Never)),
+        "always" | "unless-stopped" | "any" => Ok(with(RestartCondition::Any)),
         "on-failure" => Ok(with(RestartCondition::OnFailure)),
         _ => {
             let times = text.strip_prefix("on-failure:").ok_or_else(expected)?;

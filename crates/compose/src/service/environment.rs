@@ -6,7 +6,7 @@ use crate::keys::Section;
 use crate::reader::{Fields, Pair, Reader};
 use crate::service::templates;
 use crate::yaml::dotenv;
-use crate::yaml::dotenv::Assignment;
+use crate::yaml::dotenv::{Assignment, Scope};
 use crate::yaml::tree::{Node, Value};
 use std::collections::BTreeMap;
 
@@ -18,8 +18,13 @@ pub(crate) fn read_environment(
 ) -> BTreeMap<String, String> {
     let mut out = BTreeMap::new();
     if let Some(node) = fields.get("env_file") {
+        // Values in the files can refer to the service's `environment`.
+        let own = fields.get("environment").map(|node| r.key_value_pairs(node, "environment"));
+        let own = own.into_iter().flatten().filter_map(|pair| Some((pair.key, pair.value?)));
+        let deployer = r.options.deployer.iter().flat_map(|d| d.variables.clone());
+        let outer = own.chain(deployer).collect();
         for item in r.items(node, "env_file", true) {
-            read_env_file(r, item, &mut out);
+            read_env_file(r, item, &outer, &mut out);
         }
     }
     if let Some(node) = fields.get("environment") {
@@ -80,7 +85,12 @@ fn deployer_value(r: &mut Reader<'_>, key: &str, at: Location) -> Option<String>
     value
 }
 
-fn read_env_file(r: &mut Reader<'_>, item: &Node, out: &mut BTreeMap<String, String>) {
+fn read_env_file(
+    r: &mut Reader<'_>,
+    item: &Node,
+    outer: &BTreeMap<String, String>,
+    out: &mut BTreeMap<String, String>,
+) {
     let (mut required, mut raw) = (true, false);
     let path = if let Value::Map(_) = item.value {
         let inner = r.fields(item, "env_file", Section::EnvFile);
@@ -95,40 +105,28 @@ fn read_env_file(r: &mut Reader<'_>, item: &Node, out: &mut BTreeMap<String, Str
         r.scalar(item, "env_file", crate::reader::single_line_text)
     };
     let Some(path) = path else { return };
-    let Some(deployer) = &r.options.deployer else {
-        r.log.error(item.at, "a canonical document cannot refer to files");
-        return;
-    };
-    let Some(text) = deployer.files.read_text(&path, required, item.at, &mut r.log) else { return };
-    let assignments = dotenv::parse(&text, &deployer.variables, raw);
-    let number = r.log.add_file(&path);
-    for assignment in assignments {
-        let at = Location { file: number, line: assignment.line, column: 1, length: 1 };
-        if let Some((name, value)) = resolve_assignment(r, assignment, number) {
-            let value = templates::expand_lenient(r, value, "env_file", at);
-            out.insert(name, value);
+    let scope = (!raw).then_some(Scope { outer, earlier: out });
+    for Assignment { at, name, value } in read_assignments(r, &path, required, item.at, scope) {
+        if let Some(value) = value.or_else(|| deployer_value(r, &name, at)) {
+            out.insert(name, templates::expand_lenient(r, value, "env_file", at));
         }
     }
 }
 
-/// Returns name and value of an assignment. Problems are logged.
-fn resolve_assignment(
+/// Reads and parses a file with variables or labels.
+fn read_assignments(
     r: &mut Reader<'_>,
-    assignment: Assignment,
-    file: u16,
-) -> Option<(String, String)> {
-    let at = Location { file, line: assignment.line, column: 1, length: 1 };
-    for name in assignment.unset_variables {
-        r.log.warn(at, format!("variable `{name}` is not set; defaulting to an empty string"));
-    }
-    match assignment.result {
-        Ok((name, Some(value))) => Some((name, value)),
-        Ok((name, None)) => deployer_value(r, &name, at).map(|value| (name, value)),
-        Err(reason) => {
-            r.log.error(at, reason);
-            None
-        }
-    }
+    path: &str,
+    required: bool,
+    at: Location,
+    scope: Option<Scope<'_>>,
+) -> Vec<Assignment> {
+    let Some(deployer) = &r.options.deployer else {
+        r.log.error(at, "a canonical document cannot refer to files");
+        return Vec::new();
+    };
+    let file = deployer.files.read_file(path, required, at, &mut r.log);
+    file.map(|file| dotenv::parse(&file, scope, &mut r.log)).unwrap_or_default()
 }
 
 /// Returns the labels of all `label_file` entries, which have the syntax of `env_file`.
@@ -138,21 +136,14 @@ pub(crate) fn read_label_files(
 ) -> BTreeMap<String, String> {
     let mut out = BTreeMap::new();
     let Some(node) = fields.get("label_file") else { return out };
+    let outer = r.options.deployer.as_ref().map(|d| d.variables.clone()).unwrap_or_default();
     for item in r.items(node, "label_file", true) {
         let Some(path) = r.scalar(item, "label_file", crate::reader::single_line_text) else {
             continue;
         };
-        let Some(deployer) = &r.options.deployer else {
-            r.log.error(item.at, "a canonical document cannot refer to files");
-            continue;
-        };
-        let Some(text) = deployer.files.read_text(&path, true, item.at, &mut r.log) else {
-            continue;
-        };
-        let assignments = dotenv::parse(&text, &deployer.variables, false);
-        let number = r.log.add_file(&path);
-        for assignment in assignments {
-            if let Some((name, value)) = resolve_assignment(r, assignment, number) {
+        let scope = Some(Scope { outer: &outer, earlier: &out });
+        for Assignment { at, name, value } in read_assignments(r, &path, true, item.at, scope) {
+            if let Some(value) = value.or_else(|| deployer_value(r, &name, at)) {
                 out.insert(name, value);
             }
         }

@@ -48,7 +48,7 @@ pub(crate) fn read_http_rules(
             }
             found
         }
-        None => traefik::read_rules(r, fields, spec),
+        None => used_routes.without_conflicts(traefik::read_rules(r, fields, spec), r),
     };
     let mut rules: Vec<HttpRule> = Vec::new();
     for (rule, at) in found {
@@ -171,6 +171,30 @@ pub(crate) fn parse_path(text: &str) -> Result<String, String> {
 }
 
 impl UsedRoutes {
+    /// Leaves out rules from labels whose host and path are in use. Traefik accepts such labels.
+    fn without_conflicts(
+        &self,
+        mut rules: Vec<(HttpRule, Location)>,
+        r: &mut Reader<'_>,
+    ) -> Vec<(HttpRule, Location)> {
+        let mut ports = BTreeMap::new();
+        rules.retain(|(rule, at)| {
+            let is_free = !self.0.contains_key(&rule.matches)
+                && *ports.entry(rule.matches.clone()).or_insert(rule.port) == rule.port;
+            if !is_free {
+                r.log.warn(
+                    *at,
+                    format!(
+                        "the rule for {} has no effect: an earlier router has the same one",
+                        rule.matches
+                    ),
+                );
+            }
+            is_free
+        });
+        rules
+    }
+
     /// Adds the host and path of a service. Returns false and logs an error if they are in use.
     fn add(
         &mut self,

@@ -73,20 +73,20 @@ pub(crate) fn read_service(
     add_platform_constraints(container.engine_options.platform.as_deref(), &mut deploy.placement);
     check_container_name(r, &fields, deploy.mode);
     let published = if container.engine_options.network_mode.is_some() {
-        ports::read_ports(r, &fields, name, &mut ports::UsedPorts::default());
+        ports::read_ports(r, &fields, name, &deploy.placement, &mut ports::UsedPorts::default());
         Vec::new()
     } else {
-        ports::read_ports(r, &fields, name, &mut endpoints.ports)
+        ports::read_ports(r, &fields, name, &deploy.placement, &mut endpoints.ports)
     };
     dependencies::read_volumes_from(r, &fields);
     container.files =
         contents::read_content_mounts(r, &fields, &declarations.contents, &container.mounts);
     container.hooks = hooks::read_hooks(r, &fields);
-    if let Some(image) = build::read_build(r, &fields, name, entry) {
+    if let Some(image) = build::read_build(r, &fields, name, entry, &declarations.contents) {
         container.image.reference = image;
     }
-    let depends_on = dependencies::read_depends_on(r, &fields, name);
-    let links = dependencies::read_links(r, &fields, name);
+    let mut depends_on = dependencies::read_depends_on(r, &fields, name);
+    let links = dependencies::read_links(r, &fields, name, &mut depends_on);
     let mut spec = ServiceSpec {
         container,
         mode: deploy.mode,

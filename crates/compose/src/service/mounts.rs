@@ -9,8 +9,11 @@ use crate::resources::Declarations;
 use crate::service::{relative_mounts, templates};
 use crate::yaml::scalar;
 use crate::yaml::tree::{Node, Value};
-use model::{Mount, MountOptions, MountSource, VolumeName};
-use std::collections::BTreeSet;
+use model::{Mount, MountOptions, MountSource, SelinuxLabel, VolumeName};
+use std::collections::BTreeMap;
+
+/// Path of the engine's socket on hosts and in containers.
+const ENGINE_SOCKET: &str = "/var/run/docker.sock";
 
 /// What reading mounts requires to know about the service.
 pub(crate) struct MountContext<'k> {
@@ -44,6 +47,12 @@ pub(crate) fn read_mounts(
             mounts.add(r, mount, item.at);
         }
     }
+    if let Some(at) = fields.at("use_api_socket")
+        && r.boolean(fields, "use_api_socket") == Some(true)
+    {
+        let mount = parse_short(r, &format!("{ENGINE_SOCKET}:{ENGINE_SOCKET}"), at, context);
+        mounts.add(r, mount, at);
+    }
     r.check_item_count(fields.at, "volumes", mounts.list.len());
     // The canonical document has these last, under `tmpfs`.
     mounts.list.sort_by_key(needs_tmpfs_key);
@@ -59,16 +68,21 @@ pub(crate) fn needs_tmpfs_key(mount: &Mount) -> bool {
 #[derive(Default)]
 struct Mounts {
     list: Vec<Mount>,
-    targets: BTreeSet<String>,
+    /// Positions in `list`, by target.
+    positions: BTreeMap<String, usize>,
 }
 
 impl Mounts {
     fn add(&mut self, r: &mut Reader<'_>, mount: Option<Mount>, at: Location) {
         let Some(mount) = mount else { return };
-        if self.targets.insert(mount.target.clone()) {
-            self.list.push(mount);
-        } else {
-            r.log.error(at, format!("several mounts at `{}`", sanitize(&mount.target)));
+        let position = *self.positions.entry(mount.target.clone()).or_insert(self.list.len());
+        match self.list.get_mut(position) {
+            Some(earlier) => {
+                let target = sanitize(&mount.target);
+                r.log.warn(at, format!("this mount replaces an earlier one at `{target}`"));
+                *earlier = mount;
+            }
+            None => self.list.push(mount),
         }
     }
 }
@@ -99,7 +113,7 @@ fn parse_short(
             return None;
         }
     };
-    let read_only = options.split(',').any(|o| o == "ro");
+    let read_only = options.rsplit(',').find(|o| matches!(*o, "ro" | "rw")) == Some("ro");
     let mut mount_options = MountOptions::default();
     for option in options.split(',') {
         read_option(r, option, at, &mut mount_options);
@@ -114,18 +128,19 @@ fn parse_short(
         MountSource::Volume(resolve_volume(r, source, at, context)?)
     };
     let is_bind = matches!(source, MountSource::Bind(_));
-    // The SELinux options `z` and `Z` matter only for bind mounts: the engine labels its own volumes.
-    if is_bind && options.split(',').any(|o| matches!(o, "z" | "Z")) {
-        let reason = "SELinux could deny the container access to the mount";
-        r.refuse_key(at, "selinux", reason, "label the folder on the nodes with `chcon`");
-    }
     if (mount_options.no_copy && is_bind) || (mount_options.propagation.is_some() && !is_bind) {
         let what = if is_bind {
             "`nocopy` applies only to volumes"
         } else {
             "propagation applies only to bind mounts"
         };
-        r.log.error(at, format!("`volumes`: {what}"));
+        r.log.warn(at, format!("`volumes`: {what}"));
+    }
+    if is_bind {
+        mount_options.no_copy = false;
+    } else {
+        // The engine labels its own volumes for SELinux.
+        (mount_options.propagation, mount_options.selinux) = (None, None);
     }
     Some(Mount { source, target, read_only, options: mount_options })
 }
@@ -135,13 +150,19 @@ const PROPAGATION: [&str; 6] = ["private", "rprivate", "shared", "rshared", "sla
 
 fn read_option(r: &mut Reader<'_>, option: &str, at: Location, mount_options: &mut MountOptions) {
     match option {
-        "" | "ro" | "rw" | "z" | "Z" | "cached" | "delegated" | "consistent" => {}
+        "" | "ro" | "rw" | "cached" | "delegated" | "consistent" => {}
+        "z" => mount_options.selinux = Some(SelinuxLabel::Shared),
+        "Z" => mount_options.selinux = Some(SelinuxLabel::Private),
         "nocopy" => mount_options.no_copy = true,
         mode if PROPAGATION.contains(&mode) => set_propagation(r, mode, at, mount_options),
         other => {
             let allowed = ["ro", "rw", "nocopy"].into_iter().chain(PROPAGATION);
             let hint = crate::diagnostics::suggestion::hint(other, allowed);
-            r.log.error(at, format!("unknown mount option `{}`{hint}", sanitize(other)));
+            let message = format!(
+                "unknown mount option `{}` is ignored, and does not make the mount read-only{hint}",
+                sanitize(other)
+            );
+            r.log.warn(at, message);
         }
     }
 }
@@ -328,7 +349,8 @@ fn read_options(r: &mut Reader<'_>, mount: &Fields<'_>) -> MountOptions {
         let modes =
             [("enabled", false), ("disabled", true), ("writable", false), ("readonly", false)];
         mount_options.not_recursive = r.one_of_words(&part, "recursive", &modes).unwrap_or(false);
-        r.one_of_words(&part, "selinux", &[("z", ()), ("Z", ())]);
+        let labels = [SelinuxLabel::Shared, SelinuxLabel::Private].map(|l| (l.as_option(), l));
+        mount_options.selinux = r.one_of_words(&part, "selinux", &labels);
     }
     if let Some(part) = mount.get("volume") {
         let part = r.fields(part, "volume", Section::MountVolume);
@@ -344,7 +366,7 @@ fn read_options(r: &mut Reader<'_>, mount: &Fields<'_>) -> MountOptions {
     }
     if let Some(part) = mount.get("tmpfs") {
         let part = r.fields(part, "tmpfs", Section::MountTmpfs);
-        if let Some(mode) = r.value(&part, "mode", scalar::mode) {
+        if let Some(mode) = r.mode(&part, "mode") {
             mount_options.tmpfs.push(format!("mode={mode:o}"));
         }
     }
@@ -364,7 +386,7 @@ fn parse_tmpfs(r: &mut Reader<'_>, text: &str, at: Location) -> Option<Mount> {
         match option.split_once('=').unwrap_or((option, "")) {
             ("" | "rw", _) => {}
             ("ro", _) => read_only = true,
-            ("size", value) => match scalar::bytes(value) {
+            ("size", value) if !value.ends_with('%') => match scalar::bytes(value) {
                 Ok(bytes) => size = Some(bytes),
                 Err(expected) => r.log.error(at, format!("`tmpfs`: `size`: expected {expected}")),
             },
@@ -388,6 +410,9 @@ fn parse_tmpfs_option(text: &str) -> Result<String, String> {
     let number = !value.is_empty() && value.bytes().all(|b| b.is_ascii_digit());
     match name {
         "mode" if u32::from_str_radix(value, 8).is_ok_and(|m| m <= 0o7777) => Ok(text.to_owned()),
+        "size" if value.strip_suffix('%').is_some_and(|n| n.parse::<u8>().is_ok()) => {
+            Ok(text.to_owned())
+        }
         "uid" | "gid" | "nr_inodes" | "nr_blocks" if number => Ok(text.to_owned()),
         "exec" | "noexec" | "suid" | "nosuid" | "dev" | "nodev" | "sync" | "async" | "atime"
         | "noatime" | "diratime" | "nodiratime" | "relatime" | "norelatime" | "strictatime"

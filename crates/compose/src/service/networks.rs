@@ -34,7 +34,7 @@ pub(crate) fn read_networks(
     let mut references: Vec<(String, Location, ServiceNetwork)> = Vec::new();
     match fields.get("networks") {
         Some(Node { value: Value::Map(entries), .. }) => {
-            for entry in entries.iter().filter(|e| !e.key.starts_with("x-")) {
+            for entry in entries {
                 let subnets = declarations.networks.get(&entry.key).map_or(&[][..], |n| &n.subnets);
                 let joined = read_attachment(r, &entry.node, subnets);
                 references.push((entry.key.clone(), entry.at, joined));
@@ -99,8 +99,13 @@ fn network_settings(
 
 fn read_attachment(r: &mut Reader<'_>, node: &Node, subnets: &[Subnet]) -> ServiceNetwork {
     let inner = r.fields(node, "networks", Section::Attachment);
-    let aliases = r.list(&inner, "aliases", parse_hostname);
-    let address = r.value(&inner, "ipv4_address", |s| {
+    let mut aliases = r.list(&inner, "aliases", single_line_text);
+    for alias in aliases.extract_if(.., |alias| parse_hostname(alias).is_err()) {
+        let message =
+            format!("alias `{}` has no effect: it is not a valid host name", sanitize(&alias));
+        r.log.warn(inner.at("aliases").unwrap_or(node.at), message);
+    }
+    let address = r.non_empty(&inner, "ipv4_address", |s| {
         let address = s.parse::<Ipv4Addr>().ok().filter(|a| is_host_address(*a));
         address.ok_or_else(|| "an IPv4 address such as `172.16.238.10`".to_owned())
     });
@@ -115,7 +120,7 @@ fn read_attachment(r: &mut Reader<'_>, node: &Node, subnets: &[Subnet]) -> Servi
         );
         r.log.error(at, message);
     }
-    r.value(&inner, "ipv6_address", |s| {
+    r.non_empty(&inner, "ipv6_address", |s| {
         s.parse::<Ipv6Addr>().map_err(|_| "an IPv6 address such as `2001:db8::10`".to_owned())
     });
     r.list(&inner, "link_local_ips", |s| {
@@ -167,7 +172,8 @@ fn container_name(r: &mut Reader<'_>, fields: &Fields<'_>) -> Option<String> {
 fn read_network_mode(r: &mut Reader<'_>, fields: &Fields<'_>) -> Option<String> {
     let at = fields.at("network_mode")?;
     let mode = r.non_empty(fields, "network_mode", single_line_text)?;
-    if let Some(at) = fields.at("networks") {
+    let has_networks = fields.get("networks").is_some_and(|node| node.value_count() > 1);
+    if let Some(at) = fields.at("networks").filter(|_| has_networks) {
         r.log.error(at, "`networks` and `network_mode` cannot be used together");
     }
     if crate::service::dependencies::read_shared_namespace(r, "network_mode", &mode, at) {

@@ -1,7 +1,7 @@
 //! Privileges of a container: capabilities, security options and groups. Those that give it access to its
 //! host need a grant.
 
-use crate::diagnostics::sanitize;
+use crate::diagnostics::{Location, is_unprintable, sanitize};
 use crate::reader::{Fields, Reader, single_line_text};
 use crate::yaml::scalar;
 use model::EngineOptions;
@@ -93,8 +93,11 @@ fn parse_capability(text: &str) -> Result<String, String> {
 
 fn read_security_options(r: &mut Reader<'_>, fields: &Fields<'_>, engine: &mut EngineOptions) {
     let Some(node) = fields.get("security_opt") else { return };
-    let at = fields.at("security_opt").unwrap_or(node.at);
     for item in r.items(node, "security_opt", false) {
+        if let Some(profile) = item.scalar().and_then(|text| text.strip_prefix("seccomp={")) {
+            add_seccomp_profile(r, &format!("{{{profile}"), item.at, engine);
+            continue;
+        }
         let Some(text) = r.scalar(item, "security_opt", single_line_text) else { continue };
         let (name, value) = text.split_once(['=', ':']).unwrap_or((&text, ""));
         match (name, value) {
@@ -118,10 +121,14 @@ fn read_security_options(r: &mut Reader<'_>, fields: &Fields<'_>, engine: &mut E
                 engine.security_opt.push(format!("{name}={value}"));
             }
             ("seccomp", "builtin") => engine.security_opt.push("seccomp=builtin".to_owned()),
-            ("seccomp", _) => {
-                let reason = "seccomp profiles from files are not available on the nodes";
-                r.refuse_key(at, "security_opt", reason, "use the engine's default profile");
-            }
+            ("seccomp", path) => match &r.options.deployer {
+                Some(deployer) => {
+                    if let Some(file) = deployer.files.read_file(path, true, item.at, &mut r.log) {
+                        add_seccomp_profile(r, &file.text(), item.at, engine);
+                    }
+                }
+                None => r.log.error(item.at, "a canonical document cannot refer to files"),
+            },
             ("apparmor", "docker-default") | ("label", _) if sets_no_selinux_type(value) => {
                 engine.security_opt.push(format!("{name}={value}"));
             }
@@ -143,6 +150,18 @@ fn read_security_options(r: &mut Reader<'_>, fields: &Fields<'_>, engine: &mut E
             }
         }
     }
+}
+
+/// Adds the JSON text of a seccomp profile. It may allow everything, so it needs the same grant as no profile.
+fn add_seccomp_profile(r: &mut Reader<'_>, json: &str, at: Location, engine: &mut EngineOptions) {
+    let json: String = json.lines().map(str::trim).collect();
+    if !json.starts_with('{') || json.contains(is_unprintable) {
+        r.log.error(at, "`security_opt`: the seccomp profile is not a JSON object");
+        return;
+    }
+    let message = "a seccomp profile of its own may not isolate the container";
+    r.require_grant_for_value(at, "security_opt", "seccomp=unconfined", message);
+    engine.security_opt.push(format!("seccomp={json}"));
 }
 
 /// Whether an `SELinux` option sets anything but the type, which determines what a process may do.

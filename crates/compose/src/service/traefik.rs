@@ -20,6 +20,8 @@ const PORT: &str = ".loadbalancer.server.port";
 const PREFIX_NOTE: &str = "prefixes match whole path segments: `/api` does not match `/apis`";
 const ENTRY_POINT_NOTE: &str = "requests arrive on the shared HTTP ports of every node";
 const PRIORITY_NOTE: &str = "the longest matching host takes precedence, then the longest path";
+const OWN_PROXY_NOTE: &str =
+    "left to the project's own proxy, because the project publishes port 80 or 443";
 const TLS_NOTE: &str = "TLS is used if the node has a certificate for the host";
 
 /// Labels with their values and locations.
@@ -43,6 +45,11 @@ pub(crate) fn read_rules(
         let Some(router) = label.strip_prefix(ROUTERS).and_then(|l| l.strip_suffix(".rule")) else {
             continue;
         };
+        if r.has_own_proxy {
+            let path = format!("{}.labels.{label}", r.section_path);
+            r.log.record_key(*at, path, KeyStatus::Harmless, OWN_PROXY_NOTE, "");
+            continue;
+        }
         match read_router(&labels, fields, spec, router, rule) {
             Ok(rules) => {
                 let is_whole_host = rules.iter().all(|rule| rule.matches.path == "/");

@@ -2,9 +2,9 @@
 
 use crate::diagnostics::sanitize;
 use crate::keys::Section;
-use crate::reader::{Fields, Reader};
-use crate::yaml::scalar;
+use crate::reader::{Fields, Reader, single_line_text};
 use crate::yaml::tree::{Node, Value};
+
 pub(crate) fn check_develop(r: &mut Reader<'_>, fields: &Fields<'_>) {
     let Some(node) = fields.get("develop") else { return };
     let inner = r.fields(node, "develop", Section::Develop);
@@ -41,31 +41,12 @@ pub(crate) fn check_unsupported_keys(r: &mut Reader<'_>, fields: &Fields<'_>) {
             r.fields_within(&model.node, "models", Section::ServiceModel);
         }
     }
-    for key in ["attach", "use_api_socket"] {
-        r.boolean(fields, key);
-    }
-    if let Some(node) = fields.get("expose") {
-        for item in r.items(node, "expose", false) {
-            r.scalar(item, "expose", check_exposed_port);
-        }
-    }
+    r.boolean(fields, "attach");
+    r.list(fields, "expose", single_line_text);
     if fields.get("isolation").is_some() {
         r.value(fields, "isolation", |text| match text {
             "default" | "process" | "hyperv" => Ok(()),
             other => Err(format!("`default`, `process` or `hyperv`, not `{}`", sanitize(other))),
         });
     }
-}
-
-/// Checks a port or range such as `8000` or `8000-8010/udp`.
-fn check_exposed_port(text: &str) -> Result<(), String> {
-    let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-    if !matches!(protocol, "tcp" | "udp" | "sctp") {
-        return Err("a port such as `8000` or `8000/udp`".to_owned());
-    }
-    let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
-    if scalar::port(first)? > scalar::port(last)? {
-        return Err("a range whose end is not below its start".to_owned());
-    }
-    Ok(())
 }

@@ -98,7 +98,7 @@ fn resolve_service(
     let mut base_service = resolve_service(sources, &base_file, base_entry, context, chain_so_far)?;
     chain_so_far.pop();
     merge::apply_resets(&mut base_service);
-    Some(merge::merge_service(base_service, without_extends(&entry.node), &entry.key))
+    Some(merge::merge_resource(base_service, without_extends(&entry.node), "services", &entry.key))
 }
 
 fn entries(node: &Node) -> &[Entry] {

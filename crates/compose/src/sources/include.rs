@@ -1,15 +1,16 @@
-//! `include`: adds the resources of other files, which have their own folder and variables. A resource that
-//! several files declare must be the same in all of them.
+//! `include`: adds the resources of other files, which have their own folder and variables. The including file can
+//! override their settings. A resource that only included files declare must be the same in all of them.
 
 use crate::diagnostics::{Location, format_cycle, sanitize};
 use crate::keys::Section;
 use crate::limits::MAX_CHAIN_LENGTH;
 use crate::reader::files::ProjectFiles;
 use crate::reader::single_line_text;
-use crate::sources::{FileContext, SourceLoader, join_path, merge_over, parent_folder};
+use crate::sources::relative_paths::for_each_entry;
+use crate::sources::{FileContext, SourceLoader, join_path, merge, merge_over, parent_folder};
 use crate::yaml::dotenv;
 use crate::yaml::tree::{Entry, Node, Value};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Top-level keys whose entries are added.
 const SECTIONS: [&str; 6] = ["services", "networks", "volumes", "secrets", "configs", "models"];
@@ -42,12 +43,24 @@ pub(crate) fn apply_includes(
         "",
     );
     let items = sources.r.items(&entry.node, "include", false).to_vec();
+    let own_resources = resource_names(tree);
     for item in &items {
         let Some(include) = parse_entry(sources, item, context) else { continue };
         if let Some(included) = load_entry(sources, &include, context) {
-            add_resources(sources, tree, included, &include);
+            add_resources(sources, tree, included, &include, &own_resources);
         }
     }
+}
+
+/// Returns the section and name of each resource that a file declares.
+fn resource_names(tree: &Node) -> BTreeSet<(String, String)> {
+    let mut names = BTreeSet::new();
+    for section in SECTIONS {
+        if let Some(Node { value: Value::Map(entries), .. }) = tree.entry(section) {
+            names.extend(entries.iter().map(|e| (section.to_owned(), e.key.clone())));
+        }
+    }
+    names
 }
 
 fn parse_entry(
@@ -117,7 +130,29 @@ fn load_entry(
         let tree = sources.resolve(tree, &context);
         merged = Some(merge_over(merged, tree));
     }
+    if let Some(services) = merged.as_mut().and_then(|tree| tree.entry_mut("services")) {
+        for_each_entry(services, |_, service| apply_defaults(service, &entry.folder, &variables));
+    }
     merged
+}
+
+/// Fills in the values of a service that default to the folder or the variables of the included file.
+fn apply_defaults(service: &mut Node, folder: &str, variables: &BTreeMap<String, String>) {
+    if let Some(Node { value: Value::Map(build), at, .. }) = service.entry_mut("build")
+        && !folder.is_empty()
+        && !build.iter().any(|e| e.key == "context")
+    {
+        let node = Node::new(*at, Value::Scalar(folder.to_owned()));
+        build.push(Entry { key: "context".to_owned(), at: *at, node });
+    }
+    if let Some(environment) = service.entry_mut("environment") {
+        *environment = merge::as_map(environment.clone());
+        for_each_entry(environment, |name, node| {
+            if let Some(value) = variables.get(name).filter(|_| node.is_null()) {
+                *node = Node::new(node.at, Value::Scalar(value.clone()));
+            }
+        });
+    }
 }
 
 /// Returns the variables for an entry: those of its own files, and those of the including file, which take
@@ -128,29 +163,15 @@ fn variables(
     context: &FileContext<'_>,
     files: ProjectFiles<'_>,
 ) -> BTreeMap<String, String> {
-    let mut own = BTreeMap::new();
     let default = [join_path(&entry.folder, ".env")];
     let required = !entry.env_files.is_empty();
     let paths = if required { &entry.env_files[..] } else { &default[..] };
     // The project folder's `.env` has been read already.
     let skip = !required && entry.folder.is_empty();
-    for path in paths.iter().filter(|_| !skip) {
-        let log = &mut sources.r.log;
-        let Some(text) = files.read_text(path, required, entry.at, log) else { continue };
-        let number = log.add_file(path);
-        for assignment in dotenv::parse(&text, context.variables, false) {
-            let at = Location { file: number, line: assignment.line, column: 1, length: 1 };
-            match assignment.result {
-                Ok((name, Some(value))) => {
-                    own.insert(name, value);
-                }
-                Ok((_, None)) => {}
-                Err(reason) => log.error(at, reason),
-            }
-        }
-    }
-    own.extend(context.variables.iter().map(|(k, v)| (k.clone(), v.clone())));
-    own
+    let log = &mut sources.r.log;
+    let read = |path: &String| files.read_file(path, required, entry.at, log);
+    let env_files: Vec<_> = paths.iter().filter(|_| !skip).filter_map(read).collect();
+    dotenv::load_variables(&env_files, context.variables, log)
 }
 
 fn add_resources(
@@ -158,6 +179,7 @@ fn add_resources(
     tree: &mut Node,
     included: Node,
     include: &IncludeEntry,
+    own_resources: &BTreeSet<(String, String)>,
 ) {
     let (Value::Map(top), Value::Map(from)) = (&mut tree.value, included.value) else { return };
     for section in from.into_iter().filter(|e| SECTIONS.contains(&e.key.as_str())) {
@@ -174,16 +196,21 @@ fn add_resources(
         let Value::Map(existing) = &mut top[i].node.value else { continue };
         let positions: BTreeMap<String, usize> =
             existing.iter().enumerate().map(|(i, e)| (e.key.clone(), i)).collect();
-        for entry in entries.into_iter().filter(|e| !e.key.starts_with("x-")) {
+        for entry in entries {
             match positions.get(&entry.key) {
                 None => existing.push(entry),
                 Some(&i) if existing[i].node.equals(&entry.node) => {}
+                Some(&i) if own_resources.contains(&(section.key.clone(), entry.key.clone())) => {
+                    let own = existing[i].node.clone();
+                    existing[i].node =
+                        merge::merge_resource(entry.node, own, &section.key, &entry.key);
+                }
                 Some(_) => {
                     let one = section.key.trim_end_matches('s');
                     let name = sanitize(&entry.key);
                     let message =
                         format!("{one} `{name}` is declared twice with different settings");
-                    let help = "remove one of the declarations; to override an included one, use a file given with `-f`";
+                    let help = "remove one of the declarations, or override its settings in the including file";
                     let at = if include.at.file == entry.at.file { include.at } else { entry.at };
                     sources.r.log.error_with_help(at, message, help);
                 }

@@ -12,9 +12,9 @@ pub(crate) fn merge_files(base: Node, over: Node) -> Node {
     merge(base, over, &mut Vec::new())
 }
 
-/// Merges a service over the service that it extends.
-pub(crate) fn merge_service(base: Node, over: Node, name: &str) -> Node {
-    merge(base, over, &mut vec!["services".to_owned(), name.to_owned()])
+/// Merges an entry of a top-level section, such as a service, over one that it extends or includes.
+pub(crate) fn merge_resource(base: Node, over: Node, section: &str, name: &str) -> Node {
+    merge(base, over, &mut vec![section.to_owned(), name.to_owned()])
 }
 
 /// Removes values marked with `!reset`, and clears the marks of `!override`.
@@ -51,12 +51,14 @@ fn merge(base: Node, over: Node, path: &mut Vec<String>) -> Node {
         (Value::List(base), Value::List(over)) => {
             Node::new(at, Value::List(merge_lists(base, over, path)))
         }
-        // Null changes nothing, except for an environment variable, which then takes the deployer's value.
-        (value, Value::Null) if !path.iter().any(|p| p == "environment") => {
-            Node::new(base.at, value)
-        }
-        (_, over) => Node::new(at, over),
+        (value, Value::Null) if !is_pair(path) => Node { value, ..base },
+        (_, value) => Node { value, ..over },
     }
+}
+
+/// Whether a path leads to the value of a variable or label. Null replaces these, and no other values.
+fn is_pair(path: &[String]) -> bool {
+    matches!(path, [_, _, .., key, _] if matches!(key.as_str(), "environment" | "labels" | "args"))
 }
 
 fn merge_maps(mut base: Vec<Entry>, over: Vec<Entry>, path: &mut Vec<String>) -> Vec<Entry> {
@@ -183,10 +185,10 @@ fn into_mergeable(node: Node, path: &[String]) -> Node {
         return as_map(node);
     }
     match service_key(path) {
-        Some(
-            "environment" | "labels" | "annotations" | "sysctls" | "depends_on" | "networks"
-            | "models",
-        ) => as_map(node),
+        Some("environment" | "labels" | "annotations" | "sysctls" | "networks" | "models") => {
+            as_map(node)
+        }
+        Some("depends_on") => as_dependencies(node),
         Some(
             "dns" | "dns_search" | "dns_opt" | "tmpfs" | "env_file" | "label_file" | "profiles",
         ) => as_list(node),
@@ -195,6 +197,24 @@ fn into_mergeable(node: Node, path: &[String]) -> Node {
         Some("extends") => expand_short_form(node, "service"),
         _ => node,
     }
+}
+
+/// Converts a list of services into the long form, whose condition replaces that of an earlier file.
+fn as_dependencies(node: Node) -> Node {
+    let is_list = matches!(node.value, Value::List(_));
+    let mut node = as_map(node);
+    if let (true, Value::Map(entries)) = (is_list, &mut node.value) {
+        for Entry { at, node, .. } in entries {
+            let entry = |key: &str, text: &str| Entry {
+                key: key.to_owned(),
+                at: *at,
+                node: Node::new(*at, Value::Scalar(text.to_owned())),
+            };
+            node.value =
+                Value::Map(vec![entry("condition", "service_started"), entry("required", "true")]);
+        }
+    }
+    node
 }
 
 fn as_list(node: Node) -> Node {
@@ -233,7 +253,7 @@ fn as_pairs(node: Node) -> Node {
 }
 
 /// Converts `["A=1", "B"]` into `{A: 1, B: }`. Other values stay, and the reader of the key logs an error.
-fn as_map(node: Node) -> Node {
+pub(crate) fn as_map(node: Node) -> Node {
     let items = match node.value {
         Value::List(items) if items.iter().all(|n| n.scalar().is_some()) => items,
         value => return Node { value, ..node },

@@ -8,7 +8,6 @@ pub(crate) mod extends;
 pub(crate) mod include;
 pub(crate) mod merge;
 pub(crate) mod relative_paths;
-pub(crate) mod variables;
 
 use crate::diagnostics::{DiagnosticLog, Location, sanitize};
 use crate::limits::{MAX_FILES, MAX_VALUES};
@@ -17,7 +16,7 @@ use crate::sources::extends::BaseFile;
 use crate::yaml;
 use crate::yaml::interpolation;
 use crate::yaml::interpolation::Variables;
-use crate::yaml::source_file::{SourceFile, decode_text};
+use crate::yaml::source_file::SourceFile;
 use crate::yaml::tree::{Node, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -57,7 +56,7 @@ pub(crate) struct FileContext<'s> {
     pub(crate) include_chain: Vec<String>,
 }
 
-/// Parses the given files. An error in one does not keep the others from being parsed.
+/// Parses the given files into a tree for each of their documents. An error in one does not keep the others from being parsed.
 pub(crate) fn parse_files(
     files: &[SourceFile],
     log: &mut DiagnosticLog,
@@ -71,21 +70,41 @@ pub(crate) fn parse_files(
         return None;
     }
     for file in files {
-        trees.push(parse_file(file, log, counters).map(|tree| (file.name.clone(), tree)));
+        let documents = parse_file(file, log, counters);
+        trees.push(documents.map(|all| all.into_iter().map(|tree| (file.name.clone(), tree))));
     }
-    trees.into_iter().collect()
+    let trees: Vec<_> =
+        trees.into_iter().collect::<Option<Vec<_>>>()?.into_iter().flatten().collect();
+    if trees.is_empty() {
+        log.error(Location::whole_file(0), "the file is empty");
+        return None;
+    }
+    Some(trees)
 }
 
-/// Parses a file, whose top level must be a map.
+/// Parses the documents of a file, each of which must be a map. Empty ones are left out.
 fn parse_file(
     file: &SourceFile,
     log: &mut DiagnosticLog,
     counters: &mut UsageCounters,
-) -> Option<Node> {
+) -> Option<Vec<Node>> {
     let number = log.add_file(&file.name);
     counters.files += 1;
-    let text = decode_text(file, number, log)?;
-    yaml::parse(text, number, log, &mut counters.values).filter(|tree| is_map(tree, log))
+    let text = file.valid_text(number, log)?;
+    let mut documents = yaml::parse(&text, number, log, &mut counters.values)?;
+    documents.retain(|tree| !tree.is_null());
+    if documents.len() > MAX_FILES {
+        log.error(
+            Location::whole_file(number),
+            format!("the file has more than {MAX_FILES} YAML documents"),
+        );
+        return None;
+    }
+    if let Some(tree) = documents.iter().find(|tree| !matches!(tree.value, Value::Map(_))) {
+        log.error(tree.at, format!("a Compose file must be a map, not {}", tree.kind()));
+        return None;
+    }
+    Some(documents)
 }
 
 impl SourceLoader<'_, '_> {
@@ -131,9 +150,10 @@ impl SourceLoader<'_, '_> {
             return None;
         }
         let files = self.r.options.deployer.as_ref().map(|d| d.files)?;
-        let bytes = files.read_bytes(path, true, at, &mut self.r.log)?;
-        let file = SourceFile { name: path.to_owned(), bytes };
-        parse_file(&file, &mut self.r.log, &mut self.counters)
+        let file = files.read_file(path, true, at, &mut self.r.log)?;
+        let documents = parse_file(&file, &mut self.r.log, &mut self.counters)?;
+        let merged = documents.into_iter().reduce(merge::merge_files);
+        Some(merged.unwrap_or_else(|| Node::new(at, Value::Map(Vec::new()))))
     }
 
     /// Counts the values of a tree that is about to be copied. Returns false and logs an error if there are
@@ -176,20 +196,6 @@ pub(crate) fn join_path(folder: &str, path: &str) -> String {
 /// Returns the folder of a file.
 pub(crate) fn parent_folder(path: &str) -> String {
     path.rsplit_once('/').map(|(folder, _)| folder.to_owned()).unwrap_or_default()
-}
-
-fn is_map(tree: &Node, log: &mut DiagnosticLog) -> bool {
-    match &tree.value {
-        Value::Map(_) => true,
-        Value::Null => {
-            log.error(tree.at, "the file is empty");
-            false
-        }
-        _ => {
-            log.error(tree.at, format!("a Compose file must be a map, not {}", tree.kind()));
-            false
-        }
-    }
 }
 
 /// Returns the message about a name that a file does not contain, with a suggestion.

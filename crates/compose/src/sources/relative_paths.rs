@@ -1,7 +1,7 @@
 //! Rewrites relative paths of a file in another folder so that they start at the project folder. This module
 //! lists the keys whose values are paths of the deployer's machine.
 
-use crate::sources::join_path;
+use crate::sources::{join_path, merge};
 use crate::yaml::tree::{Entry, Node, Value};
 
 /// Rewrites every relative path of a file whose paths start at `folder`.
@@ -44,11 +44,14 @@ fn rebase_build(node: &mut Node, folder: &str) {
     }
     for_each_entry(node, |key, value| match key {
         "context" => rebase_value(value, folder),
-        "additional_contexts" => for_each_entry(value, |_, context| {
-            if context.scalar().is_some_and(|c| c.starts_with('.')) {
-                rebase_value(context, folder);
-            }
-        }),
+        "additional_contexts" => {
+            *value = merge::as_map(value.clone());
+            for_each_entry(value, |_, context| {
+                if context.scalar().is_some_and(|c| !c.contains(':')) {
+                    rebase_value(context, folder);
+                }
+            });
+        }
         _ => {}
     });
 }
@@ -97,7 +100,7 @@ fn with_leading_dot(path: &str) -> String {
     if path.starts_with(['.', '/']) { path.to_owned() } else { format!("./{path}") }
 }
 
-fn for_each_entry(node: &mut Node, mut what: impl FnMut(&str, &mut Node)) {
+pub(crate) fn for_each_entry(node: &mut Node, mut what: impl FnMut(&str, &mut Node)) {
     if let Value::Map(entries) = &mut node.value {
         for entry in entries {
             what(&entry.key, &mut entry.node);

@@ -1,5 +1,5 @@
 //! Interpolation of variables into values: `$V`, `${V}`, the operators `:-`, `-`, `:?`, `?`, `:+` and `+`,
-//! nesting, and `$$`.
+//! nesting, and `$$`. A `$` that starts none of these stays as it is.
 //!
 //! The value of a variable is inserted as it is and never interpolated again, and no command is run. Start
 //! with [`interpolate`].
@@ -43,7 +43,7 @@ fn walk(
             let mut unset = Vec::new();
             match interpolate_text(text, variables, &mut unset) {
                 Ok(new) => *text = new,
-                Err(reason) => log.error(node.at, reason),
+                Err(reason) => log.invalid_value(node.at, reason),
             }
             for name in unset {
                 log.warn(
@@ -83,7 +83,8 @@ pub(crate) fn interpolate_text(
     variables: Variables<'_>,
     unset: &mut Vec<String>,
 ) -> Result<String, String> {
-    let mut interpolator = Interpolator { chars: text.chars().peekable(), variables, unset };
+    let mut interpolator =
+        Interpolator { chars: text.chars().peekable(), variables, unset, has_paired_braces: true };
     interpolator.expand_until(None, true, 0)
 }
 
@@ -91,6 +92,8 @@ struct Interpolator<'t> {
     chars: Peekable<Chars<'t>>,
     variables: Variables<'t>,
     unset: &'t mut Vec<String>,
+    /// Braces within an operand, as in `${A:-{"b":1}}`, come in pairs. Otherwise the first `}` ends the operand.
+    has_paired_braces: bool,
 }
 
 impl<'t> Interpolator<'t> {
@@ -103,8 +106,17 @@ impl<'t> Interpolator<'t> {
         depth: usize,
     ) -> Result<String, String> {
         let mut out = String::new();
+        let mut open_braces = 0_usize;
         while let Some(c) = self.chars.next() {
             match c {
+                '{' if self.has_paired_braces => {
+                    open_braces += 1;
+                    out.push(c);
+                }
+                '}' if open_braces > 0 => {
+                    open_braces -= 1;
+                    out.push(c);
+                }
                 c if Some(c) == end => return Ok(out),
                 '$' => out.push_str(&self.expand_dollar(evaluated, depth)?),
                 c => out.push(c),
@@ -137,11 +149,17 @@ impl<'t> Interpolator<'t> {
                 let name = self.name();
                 Ok(self.value(&name, evaluated))
             }
-            _ => {
-                Err("`$` is not followed by a variable name; write `$$` for a literal `$`"
-                    .to_owned())
-            }
+            _ => Ok("$".to_owned()),
         }
+    }
+
+    /// Whether the current operand has an end if each `{` in it needs a `}` of its own.
+    fn operand_has_paired_braces(&self) -> bool {
+        let mut open_braces = 1_usize;
+        self.chars.clone().any(|c| {
+            open_braces = open_braces + usize::from(c == '{') - usize::from(c == '}');
+            open_braces == 0
+        })
     }
 
     fn name(&mut self) -> String {
@@ -206,6 +224,7 @@ impl<'t> Interpolator<'t> {
             '+' => value.is_some(),
             _ => value.is_none(),
         };
+        self.has_paired_braces = self.has_paired_braces && self.operand_has_paired_braces();
         let operand = self.expand_until(Some('}'), evaluated && uses_operand, depth + 1)?;
         match (operator, value) {
             ('+', Some(_)) | ('-', None) => Ok(operand),
@@ -243,6 +262,9 @@ mod tests {
             ("${A:?why}${A?why}${EMPTY?why}", "oneone"),
             ("${NO:-${NEITHER:-$A}}", "one"),
             ("${NO:-a{b}", "a{b"),
+            ("${A:-{\"b\":{}}}|${NO:-{\"b\":{}}}", "one|{\"b\":{}}"),
+            ("${A:-{b}}c}", "onec}"),
+            ("$(reboot) $1 5$", "$(reboot) $1 5$"),
             ("${NO:-$$5}", "$5"),
             ("${A:-${NO:?not reached}}", "one"),
             ("$HOSTILE", "${A} $(reboot) $$"),
@@ -267,9 +289,6 @@ mod tests {
             ("${NO:?tell me}", "must be set: tell me"),
             ("${EMPTY:?}", "must be set"),
             ("${NO?}", "must be set"),
-            ("$(reboot)", "not followed by a variable name"),
-            ("5$", "not followed by a variable name"),
-            ("$1", "not followed by a variable name"),
             ("${}", "followed by a variable name"),
             ("${1}", "followed by a variable name"),
             ("${A", "missing `}`"),

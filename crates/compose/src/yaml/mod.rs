@@ -4,6 +4,7 @@
 pub(crate) mod dotenv;
 pub(crate) mod interpolation;
 pub(crate) mod parser;
+pub(crate) mod plain_scalar;
 pub(crate) mod scalar;
 pub(crate) mod source_file;
 pub(crate) mod tree;

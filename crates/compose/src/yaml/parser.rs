@@ -7,7 +7,7 @@ use crate::yaml::tree::{Entry, MergeMode, Node, Value};
 use serde_saphyr::granit_parser::{ErrorKind, Event, Parser, ScalarStyle, Span, Tag, options};
 use std::collections::BTreeMap;
 
-/// Parses a file of one document. Returns `None` after an error.
+/// Parses the documents of a file. Returns `None` after an error.
 ///
 /// `value_count` counts the values of all files of a project.
 pub(crate) fn parse(
@@ -15,7 +15,7 @@ pub(crate) fn parse(
     file: u16,
     log: &mut DiagnosticLog,
     total_values: &mut usize,
-) -> Option<Node> {
+) -> Option<Vec<Node>> {
     let mut builder = TreeBuilder {
         file,
         log,
@@ -23,9 +23,9 @@ pub(crate) fn parse(
         anchors: BTreeMap::new(),
         value_count: *total_values,
     };
-    let root = builder.parse_document(text);
+    let documents = builder.parse_documents(text);
     *total_values = builder.value_count;
-    root
+    documents
 }
 
 fn too_deep() -> String {
@@ -83,14 +83,13 @@ struct Key {
 }
 
 impl TreeBuilder<'_> {
-    fn parse_document(&mut self, text: &str) -> Option<Node> {
+    fn parse_documents(&mut self, text: &str) -> Option<Vec<Node>> {
         if let Some(at) = find_nul(text, self.file) {
             self.log.error(at, "the file contains a NUL character");
             return None;
         }
         let options = options! { emit_comments: false };
-        let mut root = None;
-        let mut documents = 0;
+        let mut documents = Vec::new();
         for step in Parser::new_from_str_with_options(text, options) {
             let (event, span) = match step {
                 Ok(step) => step,
@@ -104,23 +103,13 @@ impl TreeBuilder<'_> {
                     return None;
                 }
             };
-            if let Event::DocumentStart(..) = event {
-                documents += 1;
-                if documents > 1 {
-                    self.log.error(
-                        self.location_of(&span),
-                        "a Compose file must contain a single YAML document",
-                    );
-                    return None;
-                }
-            }
             match self.handle_event(event, &span) {
-                Ok(Some(node)) => root = Some(node),
+                Ok(Some(node)) => documents.push(node),
                 Ok(None) => {}
                 Err(Aborted) => return None,
             }
         }
-        Some(root.unwrap_or_else(|| Node::new(Location::whole_file(self.file), Value::Null)))
+        Some(documents)
     }
 
     fn location_of(&self, span: &Span) -> Location {
@@ -138,13 +127,10 @@ impl TreeBuilder<'_> {
                 let (value, merge) = self.scalar(&text, style, tag.as_deref(), at)?;
                 let is_merge = style == ScalarStyle::Plain && text == "<<";
                 self.count_values(1 + text.len() / 32, at)?;
-                self.anchor(
-                    anchor,
-                    &Node { at, value: value.clone(), merge },
-                    1 + text.len() / 32,
-                    at,
-                )?;
-                self.add_node(Node { at, value, merge }, is_merge)
+                let is_plain = style == ScalarStyle::Plain && tag.is_none() && !text.contains('$');
+                let node = Node { at, value, merge, is_plain };
+                self.anchor(anchor, &node, 1 + text.len() / 32, at)?;
+                self.add_node(node, is_merge)
             }
             Event::SequenceStart(_, anchor, tag) => {
                 self.open_node(at, anchor, tag.as_deref(), OpenValue::List(Vec::new()))
@@ -175,7 +161,7 @@ impl TreeBuilder<'_> {
             self.log.error(at, "the value contains a NUL character");
             return Err(Aborted);
         }
-        let merge = self.merge_mode(tag, at)?;
+        let merge = self.merge_mode(tag, at);
         let core = tag.and_then(Tag::core_suffix);
         let null = style == ScalarStyle::Plain
             && matches!(text, "" | "~" | "null" | "Null" | "NULL")
@@ -185,17 +171,16 @@ impl TreeBuilder<'_> {
         Ok((value, merge))
     }
 
-    fn merge_mode(&mut self, tag: Option<&Tag>, at: Location) -> Result<MergeMode, Aborted> {
-        let Some(tag) = tag else { return Ok(MergeMode::Default) };
-        if tag.is_yaml_core_schema() {
-            return Ok(MergeMode::Default);
-        }
+    fn merge_mode(&mut self, tag: Option<&Tag>, at: Location) -> MergeMode {
+        let Some(tag) = tag.filter(|tag| !tag.is_yaml_core_schema()) else {
+            return MergeMode::Default;
+        };
         match tag.original().as_str() {
-            "!reset" => Ok(MergeMode::Reset),
-            "!override" => Ok(MergeMode::Override),
+            "!reset" => MergeMode::Reset,
+            "!override" => MergeMode::Override,
             other => {
-                self.log.error(at, format!("unknown YAML tag `{}`", sanitize(other)));
-                Err(Aborted)
+                self.log.warn(at, format!("unknown YAML tag `{}` is ignored", sanitize(other)));
+                MergeMode::Default
             }
         }
     }
@@ -211,7 +196,7 @@ impl TreeBuilder<'_> {
             self.log.error(at, too_deep());
             return Err(Aborted);
         }
-        let merge = self.merge_mode(tag, at)?;
+        let merge = self.merge_mode(tag, at);
         let value_count = self.value_count;
         self.count_values(1, at)?;
         self.stack.push(OpenNode { at, anchor, merge, value_count, body });
@@ -226,7 +211,7 @@ impl TreeBuilder<'_> {
                 Value::Map(self.merge_aliased_maps(entries, &mut seen, merged))
             }
         };
-        let node = Node { at: frame.at, value, merge: frame.merge };
+        let node = Node { at: frame.at, value, merge: frame.merge, is_plain: false };
         self.anchor(frame.anchor, &node, self.value_count - frame.value_count, frame.at)?;
         self.add_node(node, false)
     }

@@ -39,6 +39,7 @@ fn duration_part(number: &str, unit: &str) -> Option<Duration> {
         "us" | "µs" | "μs" => 1_000,
         "ns" => 1,
         "d" => 86_400_000_000_000,
+        "w" => 604_800_000_000_000,
         _ => return None,
     };
     let total = scaled(number, nanos)?;
@@ -157,14 +158,11 @@ pub(crate) fn ratio(text: &str) -> Result<u32, String> {
         .ok_or_else(|| "a number from 0 to 1".to_owned())
 }
 
-/// Parses the mode of a file in octal. The leading zero is required because YAML reads other numbers as
-/// decimal.
+/// Parses the mode of a file in octal.
 pub(crate) fn mode(text: &str) -> Result<u32, String> {
-    let digits = text.trim().strip_prefix('0').map(|d| d.trim_start_matches('o'));
-    digits
-        .and_then(|d| if d.is_empty() { Some(0) } else { u32::from_str_radix(d, 8).ok() })
-        .filter(|m| *m <= 0o7777)
-        .ok_or_else(|| "a file mode in octal with a leading zero, such as `0440`".to_owned())
+    let digits = text.trim().strip_prefix("0o").unwrap_or(text.trim());
+    let mode = u32::from_str_radix(digits, 8).ok().filter(|m| *m <= 0o7777);
+    mode.ok_or_else(|| "a file mode in octal with a leading zero, such as `0440`".to_owned())
 }
 
 /// A port number.

@@ -20,6 +20,8 @@ pub(crate) struct Node {
     pub(crate) at: Location,
     pub(crate) value: Value,
     pub(crate) merge: MergeMode,
+    /// The scalar has no quotes, tag or variable, so YAML may read it as a number or boolean.
+    pub(crate) is_plain: bool,
 }
 
 /// The content of a node. A scalar keeps its text as written (`1.10` and `017` stay as they are), because the
@@ -42,7 +44,7 @@ pub(crate) struct Entry {
 
 impl Node {
     pub(crate) fn new(at: Location, value: Value) -> Self {
-        Self { at, value, merge: MergeMode::Default }
+        Self { at, value, merge: MergeMode::Default, is_plain: false }
     }
 
     pub(crate) fn is_null(&self) -> bool {
@@ -55,6 +57,17 @@ impl Node {
             Value::Scalar(text) => Some(text),
             _ => None,
         }
+    }
+
+    /// Returns the text of a scalar that YAML may read as a number or boolean.
+    pub(crate) fn plain_scalar(&self) -> Option<&str> {
+        self.scalar().filter(|_| self.is_plain)
+    }
+
+    /// Returns the value of a key for editing, if the node is a map that has it.
+    pub(crate) fn entry_mut(&mut self, key: &str) -> Option<&mut Node> {
+        let Value::Map(entries) = &mut self.value else { return None };
+        entries.iter_mut().find(|e| e.key == key).map(|e| &mut e.node)
     }
 
     /// Returns the value of a key, if the node is a map that has it.

@@ -5,8 +5,8 @@ services:
     cap_drop: []
     privileged: false
     volumes_from: [b]
-    external_links: [c]
-    use_api_socket: true
+    models: [llm]
+    provider: {type: cloud}
     post_start: [{command: x}]
     container_name: a
     x-mine: {anything: goes}

@@ -1,4 +1,4 @@
-# ignore: volumes_from external_links use_api_socket post_start
+# ignore: volumes_from models provider post_start
 version: "3.8"
 services:
   a:
@@ -6,8 +6,8 @@ services:
     cap_drop: []
     privileged: false
     volumes_from: [b]
-    external_links: [c]
-    use_api_socket: true
+    models: [llm]
+    provider: {type: cloud}
     post_start: [{command: x}]
     container_name: a
     x-mine: {anything: goes}

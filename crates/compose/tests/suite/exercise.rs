@@ -14,6 +14,7 @@ pub(crate) fn input(text: &str) -> Input<'static> {
         files: vec![SourceFile { name: "compose.yml".to_owned(), bytes: text.as_bytes().to_vec() }],
         project_name: None,
         folder: "/srv/shop".to_owned(),
+        link_name: None,
         environment: [("A".to_owned(), "one".to_owned())].into(),
         dotenv: vec![SourceFile { name: ".env".to_owned(), bytes: text.as_bytes().to_vec() }],
         read_file: &no_files,

@@ -111,7 +111,7 @@ fn accepts_a_thousand_services() {
 fn attack_11_refuses_binary_data_with_its_location() {
     assert_eq!(
         refused(b"a: 1\nb: \xff\n".to_vec()),
-        "compose.yml:2:4: error: the file is not valid UTF-8"
+        "compose.yml:2:4: error: the file is not valid UTF-8 (save it with the encoding UTF-8)"
     );
     assert_eq!(
         refused("a: 1\nbc: \0\n"),
@@ -179,7 +179,7 @@ fn attack_15_messages_contain_no_terminal_control_characters() {
 
 #[test]
 fn attack_19_messages_do_not_contain_values_of_variables() {
-    let text = "services:\n  web:\n    image: nginx\n    environment:\n      \"A B\": s3cret\n      C: [s3cret]\n      D: \"s3cret${\"\n";
+    let text = "services:\n  web:\n    image: nginx\n    environment:\n      \"A=B\": s3cret\n      C: [s3cret]\n      D: \"s3cret${\"\n";
     let all = refused(text);
     assert!(all.lines().count() >= 3 && !all.contains("s3cret"), "{all}");
     let all =

@@ -128,7 +128,7 @@ fn a_value_can_be_handled_more_strictly_than_its_key() {
         ("security_opt: [\"label=level:s0:c1\"]", "security_opt", Honoured),
         ("security_opt: [\"label:type:spc_t\"]", "security_opt", NeedsFlag),
         ("security_opt: [\"apparmor=mine\"]", "security_opt", NeedsFlag),
-        ("ports: [\"80\"]", "ports", Refused),
+        ("ports: [\"80\"]", "ports", Emulated),
         ("ports: [\"22:22\"]", "ports", Refused),
         ("ports: [\"53:53/udp\"]", "ports", Honoured),
         ("volumes: [\"/var/run/docker.sock:/s\"]", "volumes", NeedsFlag),

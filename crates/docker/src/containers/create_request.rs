@@ -106,6 +106,7 @@ fn host_config(config: &ContainerConfig, host_search: &[String]) -> HostConfig {
         pid_mode: shared_container(config, SharedResource::Pid),
         volumes_from: Some(volumes_from(config)),
         mounts: Some(mounts(config)),
+        binds: Some(config.mounts.iter().filter_map(labelled_bind).collect()),
         tmpfs: Some(config.mounts.iter().filter_map(tmpfs).collect()),
         port_bindings: own_network.then(|| port_bindings(&config.ports)),
         // The cluster restarts containers, not the engine.
@@ -137,7 +138,11 @@ fn host_config(config: &ContainerConfig, host_search: &[String]) -> HostConfig {
 }
 
 fn mounts(config: &ContainerConfig) -> Vec<Mount> {
-    let plain = config.mounts.iter().filter(|m| tmpfs(m).is_none()).map(mount);
+    let plain = config
+        .mounts
+        .iter()
+        .filter(|m| tmpfs(m).is_none() && labelled_bind(m).is_none())
+        .map(mount);
     plain.chain(config.files.iter().map(file_mount)).collect()
 }
 
@@ -205,6 +210,18 @@ fn bind_options(options: &MountOptions) -> Option<MountBindOptions> {
         non_recursive: Some(options.not_recursive),
         ..MountBindOptions::default()
     })
+}
+
+/// Returns a bind mount with an `SELinux` label, which the engine accepts in this form only. The form cannot express
+/// paths with `:` or the exclusion of mounts below the path.
+fn labelled_bind(mount: &ContainerMount) -> Option<String> {
+    let ContainerMountSource::Bind { path } = &mount.source else { return None };
+    let label = mount.options.selinux?.as_option();
+    let access = if mount.read_only { "ro" } else { "rw" };
+    let options: Vec<&str> =
+        [access, label].into_iter().chain(mount.options.propagation.as_deref()).collect();
+    let fits = !mount.options.not_recursive && !path.contains(':') && !mount.target.contains(':');
+    fits.then(|| format!("{path}:{}:{}", mount.target, options.join(",")))
 }
 
 /// Returns the path and the options of a tmpfs mount with options, which older engines accept in this form
@@ -286,6 +303,16 @@ mod tests {
         assert_eq!((options.no_copy, options.subpath.as_deref()), (Some(true), Some("a")));
         let plain = mount(&mount_of(ContainerMountSource::Anonymous, MountOptions::default()));
         assert_eq!(plain.volume_options, None);
+    }
+
+    #[test]
+    fn bind_mounts_with_an_selinux_label_use_the_binds_field() {
+        let bind = |selinux| {
+            let options = MountOptions { selinux, ..MountOptions::default() };
+            labelled_bind(&mount_of(ContainerMountSource::Bind { path: "/srv".into() }, options))
+        };
+        assert_eq!(bind(None), None);
+        assert_eq!(bind(Some(model::SelinuxLabel::Private)).as_deref(), Some("/srv:/t:rw,Z"));
     }
 
     #[test]

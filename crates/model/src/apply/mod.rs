@@ -9,6 +9,7 @@ mod dependencies;
 mod networks;
 mod nodes;
 mod one_offs;
+mod ports;
 mod privileges;
 mod projects;
 mod recovery;

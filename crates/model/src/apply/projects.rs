@@ -1,9 +1,7 @@
 //! Commands about projects: deploy, scale and remove.
 
 use super::{Now, dependencies, shared_containers};
-use crate::limits::{
-    MAX_PROJECTS, MAX_REPLICAS_PER_SERVICE, MAX_SERVICES_PER_PROJECT, RESERVED_PORTS,
-};
+use crate::limits::{MAX_PROJECTS, MAX_REPLICAS_PER_SERVICE, MAX_SERVICES_PER_PROJECT};
 use crate::{
     Deploy, Event, NodeId, Outcome, Port, PortMode, Project, ProjectName, Refusal, Remove, Scale,
     Service, ServiceId, ServiceName, ServiceSpec, State, Volume, VolumeKey, VolumeName,
@@ -19,6 +17,7 @@ impl State {
         let name = &deploy.spec.name;
         self.check_generation(name, deploy.expected_generation)?;
         self.check_limits(deploy)?;
+        let deploy = &*self.assign_ports(deploy)?;
         self.check_ports(deploy)?;
         self.check_http_rules(name, &deploy.spec.services)?;
         dependencies::check(&deploy.spec.services)?;
@@ -318,35 +317,6 @@ impl State {
         };
         if deploy.spec.services.values().any(too_many) {
             return Err(limit("replicas of one service", MAX_REPLICAS_PER_SERVICE as usize));
-        }
-        Ok(())
-    }
-
-    /// Refuses a published port that is reserved or belongs to another service of the cluster.
-    fn check_ports(&self, deploy: &Deploy) -> Result<(), Refusal> {
-        let mut taken: OrdMap<(u16, crate::Protocol), String> = OrdMap::new();
-        for service in
-            self.services.values().filter(|s| !s.removing && s.project != deploy.spec.name)
-        {
-            for port in &service.spec().ports {
-                taken.insert((port.published, port.protocol), service.full_name());
-            }
-        }
-        for (name, spec) in &deploy.spec.services {
-            let wanted_by = format!("{}/{name}", deploy.spec.name);
-            let own: OrdSet<&Port> = spec.ports.iter().collect();
-            for port in own {
-                if RESERVED_PORTS.contains(&port.published) {
-                    return Err(Refusal::PortReserved { port: port.published, wanted_by });
-                }
-                if let Some(taken_by) = taken.get(&(port.published, port.protocol)) {
-                    let (port, taken_by) = (port.published, taken_by.clone());
-                    return Err(Refusal::PortTaken { port, wanted_by, taken_by });
-                }
-            }
-            for port in &spec.ports {
-                taken.insert((port.published, port.protocol), wanted_by.clone());
-            }
         }
         Ok(())
     }

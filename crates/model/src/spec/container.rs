@@ -109,6 +109,9 @@ pub struct MountOptions {
     pub propagation: Option<String>,
     /// Binds: exclude mounts below the path.
     pub not_recursive: bool,
+    /// Binds: the `SELinux` label that the engine gives the path, on hosts with `SELinux`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub selinux: Option<SelinuxLabel>,
     /// Volumes: do not copy the image's files into a new volume.
     pub no_copy: bool,
     /// Volumes: mount only this directory of the volume.
@@ -121,6 +124,25 @@ impl MountOptions {
     /// Whether no option is set.
     pub fn is_default(&self) -> bool {
         *self == Self::default()
+    }
+}
+
+/// Which containers may use a path after the engine has labelled it for `SELinux`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SelinuxLabel {
+    /// All containers.
+    Shared,
+    /// Only the container that mounts it.
+    Private,
+}
+
+impl SelinuxLabel {
+    /// Returns the mount option: `z` or `Z`.
+    pub fn as_option(self) -> &'static str {
+        match self {
+            Self::Shared => "z",
+            Self::Private => "Z",
+        }
     }
 }
 

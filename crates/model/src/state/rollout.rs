@@ -176,9 +176,7 @@ impl State {
         let mut others = self.services.values().filter(|s| !s.removing && s.id != service.id);
         others.find_map(|other| {
             let same = |p: &&Port| {
-                spec.ports
-                    .iter()
-                    .any(|own| (own.published, own.protocol) == (p.published, p.protocol))
+                spec.ports.iter().any(|own| self.ports_conflict((spec, own), (other.spec(), p)))
             };
             let port = other.spec().ports.iter().find(same)?.published;
             Some(RollbackBlocker::PortTaken { port, taken_by: other.full_name() })

@@ -12,6 +12,7 @@ mod mesh;
 mod networks;
 mod node_removal;
 mod one_offs;
+mod ports;
 mod privileges;
 mod recovery;
 mod rollouts;
