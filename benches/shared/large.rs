@@ -85,6 +85,7 @@ pub fn deploy(state: &mut State, services: usize, replicas: usize) {
         depends_on: Vec::new(),
         shares_with: Vec::new(),
         one_time_job: None,
+        schedule: None,
         networking: model::Networking::default(),
         round_robin: false,
         proxy_protocol_ports: [].into(),

@@ -219,7 +219,7 @@ fn exchange_message(stream: &mut BufReader<TcpStream>) -> TestResult<String> {
 }
 
 /// The hosts of a lab share this machine's clock.
-fn wall_ms() -> i64 {
+pub(crate) fn wall_ms() -> i64 {
     #[expect(
         clippy::disallowed_methods,
         reason = "compared with the times of the cluster's events"

@@ -196,6 +196,8 @@ impl Cluster {
     fn create_shared() -> TestResult<Self> {
         let started = lab::now();
         let cluster = Self::create(options("clabe", 8, 4), &MANAGERS)?;
+        // Many tests assert that no container moves, whatever earlier ones have left unbalanced.
+        cluster.clusterctl_ok(1, &["rebalance", "--auto", "off"])?;
         cluster.deploy(1, &example_file("app.yml"))?;
         cluster.wait_until_healthy()?;
         note(&format!(

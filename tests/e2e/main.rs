@@ -28,11 +28,13 @@ mod networks;
 mod ordering;
 mod projects;
 mod queries;
+mod rebalancing;
 mod recovery;
 mod refusals;
 mod rollouts;
 mod run_command;
 mod runbooks;
+mod scheduled_jobs;
 mod scheduling;
 mod secrets;
 mod systemd;
@@ -48,6 +50,7 @@ fn main() -> ExitCode {
     let mut trials = feature_tests(&shared);
     trials.extend(access_tests(&shared));
     trials.extend(rollout_tests(&shared));
+    trials.extend(job_and_rebalancing_tests(&shared));
     trials.extend(fault_tests(&shared));
     trials.push(shared.test("down_leaves_no_containers", basics::down_leaves_no_containers));
     trials.push(shared.test("attack_19_logs_hold_no_secret", logs::no_secrets));
@@ -223,6 +226,27 @@ fn rollout_tests(shared: &SharedCluster) -> Vec<Trial> {
         shared.test(
             "the_daemon_runs_under_the_shipped_systemd_unit",
             systemd::the_daemon_runs_under_the_shipped_systemd_unit,
+        ),
+    ]
+}
+
+/// Scheduled jobs, `restart` and `rebalance`.
+fn job_and_rebalancing_tests(shared: &SharedCluster) -> Vec<Trial> {
+    vec![
+        shared.test("scheduled_jobs_of_the_example_run", scheduled_jobs::the_example_runs),
+        shared.test("scheduled_jobs_report_failed_runs", scheduled_jobs::failed_runs_are_reported),
+        shared.test("a_restart_drops_no_request", rebalancing::a_restart_drops_no_request),
+        shared.test(
+            "rebalance_refills_a_drained_host",
+            rebalancing::rebalance_refills_a_drained_host,
+        ),
+        shared.acceptance_test(
+            "rebalance_refills_a_returned_host_by_itself",
+            rebalancing::a_returned_host_gets_its_share_back,
+        ),
+        shared.acceptance_test(
+            "scheduled_jobs_run_each_minute_despite_faults",
+            scheduled_jobs::each_minute_starts_one_run_despite_faults,
         ),
     ]
 }

@@ -1,6 +1,6 @@
 //! Inputs and outputs of a manager: everything that passes between it and its driver.
 
-use model::{Command, NodeId, State, Time};
+use model::{Command, NodeId, State, Time, WallTime};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,6 +44,8 @@ pub enum Input {
         /// True if the host answered. A refused connection is an answer too.
         answered: bool,
     },
+    /// The wall clock has reached a new second. The leader starts the scheduled jobs that are due.
+    WallClock(WallTime),
     /// The time returned by [`Manager::wake_at`](crate::Manager::wake_at) has come.
     Wake {
         /// Time since this node's last contact with a leader that has a quorum. A leader measures its own

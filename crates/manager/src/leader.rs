@@ -57,6 +57,7 @@ pub(crate) struct Leader {
     cluster_time_at_election: Time,
     pub(crate) readiness_proposal: ProposalStatus,
     pub(crate) plan_proposal: ProposalStatus,
+    pub(crate) schedule_proposal: ProposalStatus,
     /// The state has changed, or a plan was rejected, since the planner last ran.
     pub(crate) needs_plan: bool,
     /// Cluster time at which the planner has to run again.
@@ -74,6 +75,7 @@ impl Leader {
             cluster_time_at_election: cluster_now,
             readiness_proposal: ProposalStatus::Idle,
             plan_proposal: ProposalStatus::Idle,
+            schedule_proposal: ProposalStatus::Idle,
             needs_plan: true,
             replan_at: None,
             probes: Probes::default(),

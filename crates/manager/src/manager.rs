@@ -5,7 +5,7 @@ use crate::heartbeats::Heartbeats;
 use crate::input::{Event, Input, Output, ProposalId, ProposalResult};
 use crate::leader::{Leader, ProposalStatus};
 use crate::links::BrokenLink;
-use model::{Command, Node, NodeId, Readiness, State, Time, Timers};
+use model::{Command, Node, NodeId, Readiness, State, Time, Timers, WallTime};
 use planner::Settings;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -75,6 +75,7 @@ impl Manager {
                 self.proposal_finished(now, id, result, &mut out);
             }
             Input::ProbeFinished { node, answered } => self.probe_finished(now, node, answered),
+            Input::WallClock(wall) => self.start_due_jobs(wall, &mut out),
             Input::Wake { quorum_contact_age } => {
                 self.last_quorum_contact = Some(now - quorum_contact_age);
             }
@@ -149,6 +150,7 @@ impl Manager {
         if let Some(leader) = &mut self.leader {
             leader.readiness_proposal.state_reached(self.state.index);
             leader.plan_proposal.state_reached(self.state.index);
+            leader.schedule_proposal.state_reached(self.state.index);
             leader.needs_plan = true;
         }
         self.request_membership(now, out);
@@ -190,7 +192,11 @@ impl Manager {
         out: &mut Vec<Output>,
     ) {
         let Some(leader) = &mut self.leader else { return };
-        for proposal in [&mut leader.readiness_proposal, &mut leader.plan_proposal] {
+        for proposal in [
+            &mut leader.readiness_proposal,
+            &mut leader.plan_proposal,
+            &mut leader.schedule_proposal,
+        ] {
             proposal.finished(id, result);
             proposal.state_reached(self.state.index);
         }
@@ -321,6 +327,20 @@ impl Manager {
         let id = self.propose(Command::Plan(plan.changes), out);
         if let Some(leader) = &mut self.leader {
             leader.plan_proposal = ProposalStatus::Pending(id);
+        }
+    }
+
+    fn start_due_jobs(&mut self, wall: WallTime, out: &mut Vec<Output>) {
+        if !self.leader.as_ref().is_some_and(|leader| leader.schedule_proposal.is_idle()) {
+            return;
+        }
+        let changes = planner::due_schedules(&self.state, wall);
+        if changes.is_empty() {
+            return;
+        }
+        let id = self.propose(Command::Plan(changes), out);
+        if let Some(leader) = &mut self.leader {
+            leader.schedule_proposal = ProposalStatus::Pending(id);
         }
     }
 

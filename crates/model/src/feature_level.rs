@@ -19,6 +19,10 @@ pub(crate) const VOLUME_IDENTITY: u32 = 4;
 pub(crate) const FLEXIBLE_PORTS: u32 = 4;
 /// Adds `SELinux` labels of bind mounts.
 const SELINUX_LABELS: u32 = 4;
+/// Adds scheduled jobs and restarts.
+const SCHEDULES: u32 = 4;
+/// Adds rebalancing.
+pub(crate) const REBALANCING: u32 = 4;
 
 impl Command {
     /// The lowest feature level that supports this command.
@@ -42,17 +46,21 @@ impl Command {
             | Self::CreateContent(_)
             | Self::RemoveContent(_) => 3,
             Self::ChangeVolume(_) => VOLUME_IDENTITY,
-            Self::Plan(changes)
-                if changes.iter().any(|c| matches!(c, Change::ReleaseVolume { .. })) =>
-            {
-                VOLUME_IDENTITY
-            }
-            Self::Plan(changes) => {
-                let moves = changes.iter().any(|c| matches!(c, Change::AdvanceRollout { .. }));
-                if moves { ROLLOUTS } else { FIRST }
-            }
+            Self::Restart(_) | Self::RunJob(_) => SCHEDULES,
+            Self::Rebalance(_) => REBALANCING,
+            Self::Plan(changes) => changes.iter().map(level_of_change).max().unwrap_or(FIRST),
             Self::Deploy(deploy) => level_of(deploy),
         }
+    }
+}
+
+fn level_of_change(change: &Change) -> u32 {
+    match change {
+        Change::AdvanceRollout { .. } => ROLLOUTS,
+        Change::ReleaseVolume { .. } => VOLUME_IDENTITY,
+        Change::AdvanceSchedule { .. } | Change::EndRun { .. } => SCHEDULES,
+        Change::StartMove { .. } | Change::EndMove { .. } | Change::EndRebalancing => REBALANCING,
+        _ => FIRST,
     }
 }
 
@@ -70,6 +78,9 @@ fn level_of(deploy: &Deploy) -> u32 {
     }
     if specs().flat_map(|spec| &spec.container.mounts).any(|m| m.options.selinux.is_some()) {
         return SELINUX_LABELS;
+    }
+    if specs().any(|spec| spec.schedule.is_some()) {
+        return SCHEDULES;
     }
     let asks =
         !deploy.contents.is_empty() || !deploy.privileges.is_empty() || deploy.grant_privileges;

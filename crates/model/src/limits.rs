@@ -20,6 +20,12 @@ pub const MAX_SERVICES_PER_PROJECT: usize = 1_000;
 pub const MAX_NETWORK_SETS_PER_PROJECT: usize = 32;
 /// One-off containers of a project, ended ones included.
 pub const MAX_ONE_OFFS_PER_PROJECT: usize = 100;
+/// Scheduled jobs in a cluster. The leader evaluates their calendars every second.
+pub const MAX_SCHEDULED_JOBS: usize = 500;
+/// Runs of a scheduled job that have not ended.
+pub const MAX_ACTIVE_RUNS_PER_JOB: usize = 10;
+/// Ended runs that a scheduled job can keep.
+pub const MAX_JOB_HISTORY: u32 = 50;
 /// Projects with granted privileges.
 pub const MAX_PROJECTS_WITH_PRIVILEGES: usize = 1_000;
 /// Privileges of a project.

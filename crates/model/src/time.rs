@@ -1,4 +1,4 @@
-//! Time as a value: cluster time, and wall-clock time for display.
+//! Time as a value: cluster time, and wall-clock time for display and schedules.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -50,8 +50,18 @@ impl fmt::Display for Time {
     }
 }
 
-/// Wall-clock time of the leader's host, in milliseconds since the Unix epoch. For display only: no decision
-/// depends on it.
+/// Wall-clock time of the leader's host, in milliseconds since the Unix epoch. Only calendars
+/// depend on it; everything else uses it for display.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct WallTime(pub i64);
+
+/// Formats the time as in RFC 3339, in UTC and whole seconds.
+impl fmt::Display for WallTime {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match jiff::Timestamp::from_second(self.0.div_euclid(1_000)) {
+            Ok(time) => write!(f, "{time}"),
+            Err(_) => write!(f, "{} ms since the epoch", self.0),
+        }
+    }
+}

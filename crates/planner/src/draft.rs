@@ -88,6 +88,10 @@ impl PlanDraft {
         self.limit - self.changes.len()
     }
 
+    pub(crate) fn has_changes(&self) -> bool {
+        !self.changes.is_empty()
+    }
+
     pub(crate) fn has_room_for(&self, additional: usize) -> bool {
         additional <= self.remaining()
     }

@@ -18,7 +18,7 @@ pub(crate) fn collect(ctx: &Context<'_>, draft: &mut PlanDraft) {
             collect_service(svc, draft);
             continue;
         }
-        if svc.service.one_off {
+        if svc.service.one_off && svc.service.run.is_none() {
             collect_one_off(ctx, svc, draft);
         } else if svc.tasks.iter().any(|e| !e.occupies_node()) {
             let slots = svc.slots().filter(|tasks| tasks.iter().any(|e| !e.occupies_node()));
@@ -61,7 +61,8 @@ fn collect_slot(
     ended.sort_by_key(|e| (e.task.ended_at, e.task.id));
     let beyond = ended.len().saturating_sub(MAX_ENDED_TASKS_PER_SLOT);
     for (position, &TaskEntry { task, node, .. }) in ended.into_iter().enumerate() {
-        if jobs::is_slot_outcome(svc, task) {
+        // The logs of a run stay readable while it is in the history of its job.
+        if jobs::is_slot_outcome(svc, task) || svc.service.run.is_some() && Some(task.id) == last {
             continue;
         }
         let until = task.ended_at.unwrap_or(task.created) + ENDED_TASK_RETENTION;

@@ -11,13 +11,16 @@
 //! - `scale`: how many replicas, in which slots?
 //! - `restart`: which tasks ended, and when may they be restarted?
 //! - `jobs`: which work is completed?
+//! - `job_runs`: how did a run of a scheduled job end?
 //! - `rollout`: which tasks are replaced, in which order and at what pace, and when has a rollout failed?
 //! - `dependencies`: which services must start first?
 //! - `colocation`: which tasks must share a node?
 //! - `placement`: on which node?
 //! - `volumes`: which volumes need another home, and which changes would separate a service from its data?
+//! - `rebalancing`: which replica moves to a less crowded node?
 //! - `garbage_collection`: which ended tasks can be deleted?
 //! - `voters`: which managers vote?
+//! - `schedules`: which scheduled jobs are due? Only this module depends on the wall clock.
 //! - `node_losses`: what would happen if a node were lost?
 //!
 //! `service` applies these rules to one service; `context` holds the indexed state, and `draft` the plan
@@ -28,13 +31,16 @@ mod context;
 mod dependencies;
 mod draft;
 mod garbage_collection;
+mod job_runs;
 mod jobs;
 mod node_losses;
 mod placement;
 mod reason;
+mod rebalancing;
 mod restart;
 mod rollout;
 mod scale;
+mod schedules;
 mod service;
 mod settings;
 mod task_health;
@@ -46,7 +52,9 @@ use draft::PlanDraft;
 use model::{Change, NodeId, Service, ServiceId, Slot, State, Time};
 pub use node_losses::{NodeLoss, NodeLossReport, Problem, simulate_node_losses};
 pub use reason::{Reason, Rejection, RejectionCount};
+pub use rebalancing::{PlannedMove, RebalancingPreview, preview_rebalancing};
 pub use restart::is_crash_looping;
+pub use schedules::due_schedules;
 pub use settings::Settings;
 pub use volumes::{HomeConflict, home_conflict, home_conflict_after};
 
@@ -90,6 +98,7 @@ pub fn plan(state: &State, now: Time, settings: &Settings) -> Plan {
     rollout::stalled::fail_expired(&ctx, &mut draft);
     volumes::release_unused_homes(&ctx, &mut draft);
     garbage_collection::collect(&ctx, &mut draft);
+    rebalancing::plan(&ctx, &mut draft);
     draft.into_plan()
 }
 

@@ -265,6 +265,12 @@ fn count_rejections(rejections: impl Iterator<Item = Rejection>) -> Arc<[Rejecti
     counts.into()
 }
 
+impl fmt::Display for Rejection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.describe("", false))
+    }
+}
+
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -228,7 +228,7 @@ fn final_reason(svc: &ServiceEntry<'_>, record: &SlotRecord, last: Option<&Task>
     }
 }
 
-fn exit_text(task: &Task) -> String {
+pub(crate) fn exit_text(task: &Task) -> String {
     if task.state.has_ended() { task.state.to_string() } else { "unhealthy".to_owned() }
 }
 

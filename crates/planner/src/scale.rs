@@ -34,6 +34,11 @@ pub(crate) fn desired_slots<'g, 'a>(
     svc: &'g ServiceEntry<'a>,
 ) -> DesiredSlots<'g, 'a> {
     match svc.spec.mode {
+        // Each run is a service of its own. Remaining tasks are from before the service had a schedule.
+        _ if svc.spec.schedule.is_some() => {
+            let surplus = svc.slots().map(|tasks| (tasks, Cause::ScaledDown)).collect();
+            DesiredSlots { surplus, ..DesiredSlots::default() }
+        }
         ServiceMode::Global | ServiceMode::GlobalJob => global_slots(ctx, svc),
         ServiceMode::ReplicatedJob { .. } => numbered_slots(svc),
         ServiceMode::Replicated { .. } if !svc.colocated.is_empty() => numbered_slots(svc),

@@ -5,7 +5,6 @@ use crate::Reason;
 use crate::colocation;
 use crate::context::{Context, ServiceEntry, Stage, TaskEntry, last_ended_task};
 use crate::draft::{PendingPlacement, PlanDraft, consecutive_slots};
-use crate::jobs;
 use crate::restart::{process_exits, replace_unhealthy};
 use crate::rollout::policy;
 use crate::rollout::stalled;
@@ -15,6 +14,7 @@ use crate::task_health::{
     Disposition, disposition, is_proven_healthy, monitored_until, unreachable_cause,
 };
 use crate::volumes::lost_its_volumes;
+use crate::{job_runs, jobs};
 use model::{
     Availability, Cause, DesiredState, Readiness, Slot, TaskId, TaskState, Time, UpdateOrder,
 };
@@ -32,6 +32,9 @@ pub(crate) fn plan_service(ctx: &Context<'_>, index: usize, draft: &mut PlanDraf
     let desired = desired_slots(ctx, svc);
     for (tasks, cause) in &desired.surplus {
         stop_slot(svc, tasks, cause, draft);
+    }
+    if let Some(run) = &svc.service.run {
+        return job_runs::plan_run(ctx, index, run, desired, draft);
     }
     if svc.spec.mode.is_job() {
         return jobs::plan_job(ctx, index, desired, draft);

@@ -48,8 +48,16 @@ pub(crate) fn disposition(
         Some((_, with)) if !svc.is_up_to_date(entry.task) => {
             Disposition::Replace(Cause::DependencyUpdated(with.clone()))
         }
+        _ if is_being_moved(ctx, svc, entry) => Disposition::Replace(Cause::Rebalancing),
         _ => Disposition::Keep,
     }
+}
+
+/// Returns true if rebalancing has created a successor of the task, and the successor may stay.
+fn is_being_moved(ctx: &Context<'_>, svc: &ServiceEntry<'_>, entry: &TaskEntry<'_>) -> bool {
+    let current = ctx.state.rebalancing.current_move.filter(|m| m.from == entry.task.id);
+    let successor = current.and_then(|m| svc.tasks.iter().find(|e| e.task.id == m.to));
+    successor.is_some_and(|e| e.task.is_active() && disposition(ctx, svc, e) == Disposition::Keep)
 }
 
 /// Returns why the tasks of a node do not count, if they do not.

@@ -32,6 +32,9 @@ impl Cluster {
                 self.queue.push(at, SimEvent::HeartbeatArrives { to, from: node, heard, acts_on });
             }
         }
+        if self.log.state.services.values().any(|service| service.cursor.is_some()) {
+            self.send_to_manager(node, incarnation, Input::WallClock(self.wall_time(node)));
+        }
         let next = self.now + self.timers.beat_interval.as_millis() as u64;
         self.queue.push(next, SimEvent::SendHeartbeat { node, incarnation });
     }

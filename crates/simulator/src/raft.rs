@@ -343,7 +343,7 @@ impl Cluster {
     }
 
     /// Wall-clock time of a host.
-    fn wall_time(&self, node: NodeId) -> WallTime {
+    pub(crate) fn wall_time(&self, node: NodeId) -> WallTime {
         WallTime(self.now as i64 + self.hosts.get(&node).map_or(0, |h| h.wall_clock_offset))
     }
 

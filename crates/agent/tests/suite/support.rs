@@ -42,6 +42,7 @@ pub(crate) fn spec() -> ServiceSpec {
         depends_on: vec![],
         shares_with: vec![],
         one_time_job: None,
+        schedule: None,
         networking: model::Networking::default(),
         round_robin: false,
         proxy_protocol_ports: [].into(),

@@ -7,12 +7,12 @@ use std::fmt::Write as _;
 
 /// Headings with their commands.
 const GROUPS: [(&str, &[&str]); 4] = [
-    ("Cluster", &["init", "join", "leave", "token", "nodes"]),
+    ("Cluster", &["init", "join", "leave", "token", "nodes", "rebalance"]),
     (
         "Projects",
         &[
-            "deploy", "down", "scale", "rollout", "run", "exec", "check", "config", "secret",
-            "policy", "image",
+            "deploy", "down", "scale", "restart", "rollout", "jobs", "run", "exec", "check",
+            "config", "secret", "policy", "image",
         ],
     ),
     ("Inspect", &["status", "ls", "ps", "logs", "events", "inspect", "stats", "top", "network"]),

@@ -3,6 +3,8 @@
 mod cluster;
 mod compose_files;
 mod help;
+mod jobs;
+mod rebalance;
 #[cfg(test)]
 mod released;
 mod stats;
@@ -13,6 +15,8 @@ mod volume;
 
 pub(crate) use cluster::{Backup, Context, Init, Join, Label, NodeAction, Nodes, Token};
 pub(crate) use compose_files::{ComposeFiles, ProjectInput};
+pub(crate) use jobs::{JobAction, Jobs};
+pub(crate) use rebalance::{AutomaticRebalancing, Rebalance};
 pub(crate) use stats::Stats;
 pub(crate) use volume::Volume;
 
@@ -110,6 +114,13 @@ pub(crate) enum Command {
     Scale(Scale),
     /// Show, pause, resume or undo roll-outs
     Rollout(Rollout),
+    /// Replace the replicas of services one by one, without changing them
+    Restart(Restart),
+    /// List scheduled jobs and their runs, or start a run
+    #[command(alias = "job")]
+    Jobs(Jobs),
+    /// Spread stateless replicas evenly over the nodes again
+    Rebalance(Rebalance),
     /// Show the logs of replicas
     Logs(Logs),
     /// Show the resource usage of replicas
@@ -280,6 +291,16 @@ pub(crate) struct RolloutServices {
     #[arg(value_name = "SERVICE")]
     pub(crate) services: Vec<String>,
     /// Do not wait until the roll-out has ended
+    #[arg(short, long)]
+    pub(crate) detach: bool,
+}
+
+#[derive(Debug, ClapArgs)]
+pub(crate) struct Restart {
+    /// Services [default: all except jobs and services that have completed]
+    #[arg(value_name = "SERVICE")]
+    pub(crate) services: Vec<String>,
+    /// Do not wait until the new replicas are healthy
     #[arg(short, long)]
     pub(crate) detach: bool,
 }

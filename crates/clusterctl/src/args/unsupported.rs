@@ -21,8 +21,6 @@ pub(crate) enum Unsupported {
     #[command(hide = true)]
     Pull(Ignored),
     #[command(hide = true)]
-    Restart(Ignored),
-    #[command(hide = true)]
     Rm(Ignored),
     #[command(hide = true)]
     Start(Ignored),
@@ -42,10 +40,6 @@ impl Unsupported {
                 ("kill", "`clusterctl scale SERVICE=0` stops all replicas of a service")
             }
             Self::Pull(_) => ("pull", "`clusterctl deploy` pulls newer images on the nodes"),
-            Self::Restart(_) => (
-                "restart",
-                "change a variable or label of the service and run `clusterctl deploy`, which replaces its replicas one after the other",
-            ),
             Self::Rm(_) => (
                 "rm",
                 "`clusterctl down` removes a project; the cluster removes ended containers by itself",

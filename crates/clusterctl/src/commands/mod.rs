@@ -11,12 +11,15 @@ mod events;
 mod exec;
 mod image;
 mod inspect;
+mod jobs;
 mod list;
 mod local;
 mod logs;
 mod network;
 mod nodes;
 mod policy;
+mod rebalance;
+mod restart;
 mod rollout;
 mod run;
 mod scale;
@@ -58,6 +61,9 @@ pub(crate) async fn run(output: Output, args: Args) -> Result<(), Failure> {
         Command::Ps(args) => list::ps(&session()?, args).await,
         Command::Scale(args) => scale::scale(&session()?, args).await,
         Command::Rollout(args) => rollout::run(&session()?, args.action).await,
+        Command::Restart(args) => restart::run(&session()?, args).await,
+        Command::Jobs(args) => jobs::run(&session()?, args.action).await,
+        Command::Rebalance(args) => rebalance::run(&session()?, args).await,
         Command::Logs(args) => logs::run(&session()?, args).await,
         Command::Exec(args) => exec::run(&session()?, args).await,
         Command::Volume(args) => volume::run(&session()?, args).await,

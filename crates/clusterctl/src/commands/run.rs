@@ -33,13 +33,8 @@ pub(crate) async fn run(session: &Session, args: Run) -> Result<(), Failure> {
     let tty = args.tty || !args.detach && wants_terminal(false, args.no_tty);
     let has_typed_or_piped_input = || if tty { io::stdin().is_terminal() } else { has_input() };
     let interactive = args.interactive || !args.detach && has_typed_or_piped_input();
-    let (mut names, project) =
-        split_project(vec![args.service.clone()], session.global.project.clone())?;
+    let (project, mut names) = resolve_services(session, vec![args.service.clone()]).await?;
     let service = names.pop().unwrap_or_default();
-    let project = match project {
-        Some(name) => ProjectState::new(name, session.confirmed_services().await?),
-        None => session.project_with_services(&[service.as_str()]).await?,
-    };
     let name = args.name.clone().unwrap_or_else(|| generate_name(&service));
     let run = RunRequest {
         project: project.name.clone(),
@@ -92,6 +87,21 @@ pub(crate) async fn run(session: &Session, args: Run) -> Result<(), Failure> {
         session.output.warn(&format!("cannot remove {}: {}", one_off.name, failure.message));
     }
     pass_exit_code(&ended)
+}
+
+/// Returns the project of services whose names may start with it, such as `shop/web`, and the names without it.
+pub(crate) async fn resolve_services(
+    session: &Session,
+    names: Vec<String>,
+) -> Result<(ProjectState, Vec<String>), Failure> {
+    let (names, project) = split_project(names, session.global.project.clone())?;
+    let project = if let Some(name) = project {
+        ProjectState::new(name, session.confirmed_services().await?)
+    } else {
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        session.project_with_services(&names).await?
+    };
+    Ok((project, names))
 }
 
 /// Ends this program with the exit code of the command.

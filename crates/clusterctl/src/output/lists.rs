@@ -127,7 +127,7 @@ pub(crate) fn event(event: &EventsReply) -> String {
 }
 
 /// Formats a time in the user's time zone.
-fn local_time(wall_ms: i64) -> String {
+pub(crate) fn local_time(wall_ms: i64) -> String {
     let Ok(time) = jiff::Timestamp::from_millisecond(wall_ms) else { return "?".into() };
     time.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string()
 }

@@ -7,11 +7,13 @@ mod crash_loop;
 mod display;
 mod goal;
 mod last_output;
+mod poll;
 mod progress;
 mod rollout;
 mod uptime;
 
 pub(crate) use goal::Goal;
+pub(crate) use poll::poll;
 
 use crate::clock;
 use crate::connection::session::Session;

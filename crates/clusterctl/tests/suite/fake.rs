@@ -203,6 +203,26 @@ impl Admin for FakeDaemon {
         self.answer(|s| s.rollout_reply.clone())
     }
 
+    async fn restart(&self, _: Request<RestartRequest>) -> Reply<SetRolloutReply> {
+        self.answer(|s| s.rollout_reply.clone())
+    }
+
+    async fn jobs(&self, _: Request<ReadRequest>) -> Reply<JobsReply> {
+        self.answer(|_| JobsReply::default())
+    }
+
+    async fn run_job(&self, _: Request<RunJobRequest>) -> Reply<RunJobReply> {
+        self.answer(|_| RunJobReply::default())
+    }
+
+    async fn rebalancing(&self, _: Request<RebalancingRequest>) -> Reply<RebalancingReply> {
+        self.answer(|_| RebalancingReply::default())
+    }
+
+    async fn rebalance(&self, _: Request<RebalanceRequest>) -> Reply<WriteReply> {
+        self.answer(|s| s.write_reply.clone())
+    }
+
     async fn down(&self, _: Request<DownRequest>) -> Reply<WriteReply> {
         self.answer(|s| s.write_reply.clone())
     }

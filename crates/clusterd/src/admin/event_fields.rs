@@ -1,6 +1,6 @@
 //! Fields of events for programs: the fixed word of each kind, and the project that an event belongs to.
 
-use model::Event;
+use model::{Event, RunResult};
 
 /// Returns the value of the field `kind`. Scripts rely on these words, so they never change.
 pub(crate) fn event_kind(event: &Event) -> &'static str {
@@ -17,6 +17,13 @@ pub(crate) fn event_kind(event: &Event) -> &'static str {
         Event::VotersChanged { .. } => "voters",
         Event::ProjectDeployed { .. } => "deployed",
         Event::ServiceScaled { .. } => "scaled",
+        Event::ServiceRestarted { .. } => "restarted",
+        Event::RunStarted { .. } => "runstarted",
+        Event::RunEnded { result: RunResult::Succeeded, .. } => "runsucceeded",
+        Event::RunEnded { result: RunResult::Replaced, .. } => "runreplaced",
+        Event::RunEnded { result: RunResult::Unknown { .. }, .. } => "rununknown",
+        Event::RunEnded { .. } => "runfailed",
+        Event::RunSkipped { .. } => "runskipped",
         Event::ContentChanged { .. } => "content",
         Event::ProjectRemoved { .. } => "removed",
         Event::PrivilegesChanged { .. } => "policy",
@@ -41,6 +48,10 @@ pub(crate) fn project_of(event: &Event) -> Option<&str> {
         | Event::TaskStopping { replica: name, .. }
         | Event::TaskStateChanged { replica: name, .. }
         | Event::HealthChanged { replica: name, .. }
+        | Event::ServiceRestarted { service: name }
+        | Event::RunStarted { run: name, .. }
+        | Event::RunEnded { run: name, .. }
+        | Event::RunSkipped { job: name, .. }
         | Event::RolloutChanged { service: name, .. } => name.split('/').next(),
         Event::VolumeAssigned { volume, .. } | Event::VolumeChanged { volume, .. } => {
             Some(volume.project.as_str())

@@ -153,7 +153,8 @@ fn has_started(task: &Task) -> bool {
 fn may_continue(state: &State, task: &Task) -> bool {
     let service = state.service_of(task);
     let given_up = service.slots.get(&task.slot).is_some_and(|slot| slot.given_up);
-    task.holds_resources() || !service.removing && service.scale > 0 && !given_up
+    let is_over = service.removing || service.is_ended_run();
+    task.holds_resources() || !is_over && service.scale > 0 && !given_up
 }
 
 /// Connections for logs only, so that a slow reader does not delay the cluster's own calls.
@@ -258,7 +259,7 @@ fn chosen(state: &State, task: &Task, query: &v1::LogsQuery) -> bool {
     let service = state.service_of(task);
     let replica = state.replica_name(task);
     let short = replica.split_once('/').map_or("", |(_, r)| r);
-    let named = |n: &String| n == service.name.as_str() || n == short || *n == replica;
+    let named = |n: &String| service.is_selected_by(n) || n == short || *n == replica;
     (query.project.is_empty() || query.project == service.project.as_str())
         && (query.names.is_empty() || query.names.iter().any(named))
 }

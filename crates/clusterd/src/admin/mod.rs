@@ -7,11 +7,13 @@ mod deploy;
 mod doctor;
 pub(crate) mod event_fields;
 mod inspect;
+mod jobs;
 mod logs;
 mod names;
 mod networks;
 pub(crate) mod policy;
 mod read;
+mod rebalance;
 mod rollout;
 mod run;
 mod stats;
@@ -230,6 +232,50 @@ impl Admin for AdminService {
     ) -> Result<Response<v1::SetRolloutReply>, Status> {
         let (_, manager) = self.authorize(&request)?;
         rollout::set(&manager, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn restart(
+        &self,
+        request: Request<v1::RestartRequest>,
+    ) -> Result<Response<v1::SetRolloutReply>, Status> {
+        let (_, manager) = self.authorize(&request)?;
+        rollout::restart(&manager, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn jobs(
+        &self,
+        request: Request<v1::ReadRequest>,
+    ) -> Result<Response<v1::JobsReply>, Status> {
+        let (node, manager) = self.authorize(&request)?;
+        let reading = Reading::take(&node, &manager, request.get_ref().stale).await;
+        let jobs = with_subject(&manager, &reading, |s| jobs::list(s, &request.get_ref().project));
+        Ok(Response::new(v1::JobsReply { read: Some(reading.info), jobs }))
+    }
+
+    async fn run_job(
+        &self,
+        request: Request<v1::RunJobRequest>,
+    ) -> Result<Response<v1::RunJobReply>, Status> {
+        let (_, manager) = self.authorize(&request)?;
+        jobs::run(&manager, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn rebalancing(
+        &self,
+        request: Request<v1::RebalancingRequest>,
+    ) -> Result<Response<v1::RebalancingReply>, Status> {
+        let (node, manager) = self.authorize(&request)?;
+        let message = request.into_inner();
+        let reading = Reading::take(&node, &manager, message.read.is_some_and(|r| r.stale)).await;
+        Ok(Response::new(rebalance::status(&manager, reading, message.preview)))
+    }
+
+    async fn rebalance(
+        &self,
+        request: Request<v1::RebalanceRequest>,
+    ) -> Result<Response<v1::WriteReply>, Status> {
+        let (_, manager) = self.authorize(&request)?;
+        rebalance::control(&manager, request.into_inner()).await.map(Response::new)
     }
 
     async fn set_node(

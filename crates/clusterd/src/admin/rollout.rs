@@ -1,10 +1,11 @@
-//! `clusterctl rollout`: shows, pauses, resumes and undoes roll-outs.
+//! `clusterctl rollout` and `restart`: shows, starts, pauses, resumes and undoes roll-outs.
 
 use crate::admin::write::propose;
 use crate::manager_driver::ManagerDriver;
 use api::v1;
 use model::{
-    Command, ControlRollout, Outcome, Rollout, RolloutAction, RolloutPhase, Service, State,
+    Command, ControlRollout, Outcome, RestartServices, Rollout, RolloutAction, RolloutPhase,
+    Service, ServiceName, State,
 };
 use std::collections::BTreeSet;
 use tonic::Status;
@@ -26,12 +27,32 @@ pub(crate) async fn set(
         }
     };
     let project = api::parse("project", &message.project)?;
-    let mut services = BTreeSet::new();
-    for service in &message.services {
-        services.insert(api::parse("services", service)?);
-    }
+    let services = parse_services(&message.services)?;
     let command = Command::ControlRollout(ControlRollout { project, services, action: wish });
-    let (index, outcome) = propose(manager, command, message.request).await?;
+    change_rollouts(manager, command, message.request).await
+}
+
+/// Starts roll-outs of the current specs.
+pub(crate) async fn restart(
+    manager: &ManagerDriver,
+    message: v1::RestartRequest,
+) -> Result<v1::SetRolloutReply, Status> {
+    let project = api::parse("project", &message.project)?;
+    let services = parse_services(&message.services)?;
+    let command = Command::Restart(RestartServices { project, services });
+    change_rollouts(manager, command, message.request).await
+}
+
+fn parse_services(names: &[String]) -> Result<BTreeSet<ServiceName>, Status> {
+    names.iter().map(|name| Ok(api::parse("services", name)?)).collect()
+}
+
+async fn change_rollouts(
+    manager: &ManagerDriver,
+    command: Command,
+    request: Option<v1::RequestId>,
+) -> Result<v1::SetRolloutReply, Status> {
+    let (index, outcome) = propose(manager, command, request).await?;
     let Outcome::Accepted { generation, changed, .. } = outcome else {
         return Err(Status::internal(format!("unexpected outcome {outcome:?}")));
     };

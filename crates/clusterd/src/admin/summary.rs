@@ -93,6 +93,8 @@ impl Subject<'_> {
             .services
             .values()
             .filter(|s| project.is_empty() || s.project.as_str() == project)
+            // `clusterctl jobs` lists the history of scheduled jobs.
+            .filter(|s| s.removing || !s.is_ended_run())
             .map(|s| self.service(s, waiting.get(&s.id).map_or(&[][..], Vec::as_slice)))
             .collect()
     }
@@ -118,7 +120,7 @@ impl Subject<'_> {
         v1::ServiceSummary {
             project: service.project.to_string(),
             name: service.name.to_string(),
-            mode: mode(spec.mode).into(),
+            mode: if spec.schedule.is_some() { "scheduled" } else { mode(spec.mode) }.into(),
             image: spec.container.image.reference.clone(),
             wanted: self.wanted(service),
             completed: completed.filter(|(slot, _)| !has_task(**slot)).count() as u32,
@@ -144,7 +146,7 @@ impl Subject<'_> {
     /// Returns the number of desired replicas, including completed ones. A global service has one for each eligible
     /// node that is not drained. A paused node keeps its replica but gets no new one.
     fn wanted(&self, service: &Service) -> u32 {
-        if service.removing {
+        if service.removing || service.spec().schedule.is_some() {
             return 0;
         }
         if !service.is_global() {
@@ -189,7 +191,7 @@ impl Subject<'_> {
     ) -> Vec<v1::ReplicaSummary> {
         let is_selected = |s: &&Service| {
             (project.is_empty() || s.project.as_str() == project)
-                && (services.is_empty() || services.iter().any(|n| n == s.name.as_str()))
+                && (services.is_empty() || services.iter().any(|name| s.is_selected_by(name)))
         };
         let waiting = self.waiting();
         let mut lines = Vec::new();
@@ -346,7 +348,7 @@ fn port(port: &Port) -> String {
 
 /// Returns warnings for `clusterctl status`.
 pub(crate) fn remarks(state: &State, quorum: (u32, u32)) -> Vec<String> {
-    let mut remarks = Vec::new();
+    let mut remarks = super::jobs::remarks(state);
     let managers = state.managers().count();
     if managers == 2 {
         remarks.push(

@@ -114,6 +114,7 @@ impl ManagerDriver {
         tasks.spawn(Arc::clone(&driver).execute_outputs(received));
         tasks.spawn(Arc::clone(&driver).reconcile_members());
         tasks.spawn(Arc::clone(&driver).run_timer());
+        tasks.spawn(Arc::clone(&driver).follow_wall_clock());
         tasks.spawn(Arc::clone(&driver).follow_log());
         tasks.spawn(round_trips::watch(driver.log.clone(), timers.clone()));
         driver
@@ -294,6 +295,15 @@ impl ManagerDriver {
                 () = tokio::time::sleep(pause) => self.send_input(Input::Wake { quorum_contact_age: self.leader_contact_age() }),
                 () = self.input_received.notified() => {}
             }
+        }
+    }
+
+    /// Passes the wall-clock time to the manager at the start of each second.
+    async fn follow_wall_clock(self: Arc<Self>) {
+        loop {
+            let until_next_second = 1_000 - clock::wall_time().0.rem_euclid(1_000);
+            tokio::time::sleep(Duration::from_millis(until_next_second as u64)).await;
+            self.send_input(Input::WallClock(clock::wall_time()));
         }
     }
 

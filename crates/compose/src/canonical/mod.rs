@@ -7,6 +7,7 @@
 pub(crate) mod contents;
 pub(crate) mod engine;
 pub(crate) mod networks;
+pub(crate) mod schedule;
 
 use crate::project::completion;
 use crate::service::mounts::needs_tmpfs_key;
@@ -157,6 +158,7 @@ fn depends_on(on: &[Dependency]) -> Option<YamlValue> {
 fn extension(spec: &ServiceSpec) -> Option<YamlValue> {
     let mut extension = MapBuilder::default();
     extension.put("resolved", spec.container.image.resolved.as_deref().map(text));
+    schedule::write_schedule(&mut extension, spec.schedule.as_ref());
     let proxy_ports =
         || YamlValue::List(spec.proxy_protocol_ports.iter().map(|port| number(*port)).collect());
     extension.put("proxy_protocol", (!spec.proxy_protocol_ports.is_empty()).then(proxy_ports));

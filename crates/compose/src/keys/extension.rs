@@ -5,6 +5,13 @@ use super::KeyTable;
 
 pub(super) const CLUSTER: KeyTable = &[
     ("resolved", Honoured),
+    ("schedule", Honoured),
+    ("timezone", Honoured),
+    ("overlap", Honoured),
+    ("deadline", Honoured),
+    ("missed", Honoured),
+    ("history", Honoured),
+    ("on-unknown", Honoured),
     ("http", Honoured),
     ("prefer", Honoured),
     ("proxy_protocol", Honoured),

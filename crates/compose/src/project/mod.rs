@@ -96,6 +96,7 @@ fn services(
     r.log.set_muted(false);
     dependency_checks::check_cycles(r);
     dependency_checks::check_replica_counts(r, &services);
+    service::schedule::check_dependents(r, &services, &service_locations);
     completion::set_restart_conditions(r, &mut services, &restart_locations);
     add_link_aliases(&mut services, links);
     networks::check_unique_addresses(r, &services, &service_locations);

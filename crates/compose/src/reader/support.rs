@@ -66,6 +66,12 @@ impl Reader<'_> {
         let (status, reason, remedy) = match support {
             // An empty value or `false` requests nothing, so nothing is lost.
             _ if is_empty_or_false(&entry.node) => (KeyStatus::Honoured, "", ""),
+            _ if section == Section::Deploy
+                && key == "labels"
+                && has_cronjob_label(&entry.node) =>
+            {
+                (KeyStatus::Honoured, "", "")
+            }
             KeySupport::Honoured => (KeyStatus::Honoured, "", ""),
             KeySupport::Emulated(how) => (KeyStatus::Emulated, how, ""),
             KeySupport::Harmless(reason) | KeySupport::Warned(reason) => {
@@ -217,5 +223,15 @@ fn is_empty_or_false(node: &Node) -> bool {
         Value::Scalar(text) => text == "false",
         Value::List(items) => items.is_empty(),
         Value::Map(entries) => entries.is_empty(),
+    }
+}
+
+/// Whether a map or list of labels has one of swarm-cronjob, which the reader of schedules evaluates.
+fn has_cronjob_label(labels: &Node) -> bool {
+    let is_cronjob = |label: &str| label.starts_with("swarm.cronjob.");
+    match &labels.value {
+        Value::Map(entries) => entries.iter().any(|entry| is_cronjob(&entry.key)),
+        Value::List(items) => items.iter().filter_map(Node::scalar).any(is_cronjob),
+        _ => false,
     }
 }

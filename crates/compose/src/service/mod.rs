@@ -17,6 +17,7 @@ pub(crate) mod networks;
 pub(crate) mod ports;
 pub(crate) mod privileges;
 pub(crate) mod relative_mounts;
+pub(crate) mod schedule;
 pub(crate) mod templates;
 pub(crate) mod traefik;
 pub(crate) mod unsupported;
@@ -103,6 +104,7 @@ pub(crate) fn read_service(
         depends_on,
         shares_with: std::mem::take(&mut r.shared_parts),
         one_time_job: None,
+        schedule: None,
         proxy_protocol_ports: [].into(),
         http: Vec::new(),
     };
@@ -113,6 +115,7 @@ pub(crate) fn read_service(
     }
     spec.http =
         http::read_http_rules(r, &fields, name, &spec, &declarations.contents, &mut endpoints.http);
+    schedule::read_schedule(r, &fields, &mut spec);
     Service { spec, links, restart_location: deploy.restart_location }
 }
 

@@ -25,7 +25,7 @@ const OWN_PROXY_NOTE: &str =
 const TLS_NOTE: &str = "TLS is used if the node has a certificate for the host";
 
 /// Labels with their values and locations.
-type Labels = BTreeMap<String, (String, Location)>;
+pub(crate) type Labels = BTreeMap<String, (String, Location)>;
 
 /// Returns the rules from the labels of a service.
 pub(crate) fn read_rules(
@@ -33,7 +33,7 @@ pub(crate) fn read_rules(
     fields: &Fields<'_>,
     spec: &ServiceSpec,
 ) -> Vec<(HttpRule, Location)> {
-    let labels = traefik_labels(r, fields, spec);
+    let labels = labels_with_prefix(r, fields, spec, "traefik.");
     let disabled =
         labels.get("traefik.enable").is_some_and(|(v, _)| v.eq_ignore_ascii_case("false"));
     // A canonical document contains the rules under `x-cluster.http`.
@@ -124,9 +124,14 @@ fn report_unused_labels(r: &mut Reader<'_>, labels: &Labels, router: &str) {
     }
 }
 
-/// Returns the Traefik labels with their locations. Labels under `deploy` take precedence over those of the
-/// containers.
-fn traefik_labels(r: &Reader<'_>, fields: &Fields<'_>, spec: &ServiceSpec) -> Labels {
+/// Returns the labels that start with `prefix`, with their locations. Labels under `deploy` take precedence over
+/// those of the containers.
+pub(crate) fn labels_with_prefix(
+    r: &Reader<'_>,
+    fields: &Fields<'_>,
+    spec: &ServiceSpec,
+    prefix: &str,
+) -> Labels {
     let mut locations = BTreeMap::new();
     if let Some(node) = fields.get("labels") {
         add_locations(node, &mut locations);
@@ -137,7 +142,7 @@ fn traefik_labels(r: &Reader<'_>, fields: &Fields<'_>, spec: &ServiceSpec) -> La
         add_locations(&entry.node, &mut locations);
     }
     let all = spec.container.labels.iter().chain(&r.current_service.labels);
-    all.filter(|(label, _)| label.starts_with("traefik."))
+    all.filter(|(label, _)| label.starts_with(prefix))
         .map(|(label, value)| {
             let at = locations.get(label.as_str()).copied().unwrap_or(fields.at);
             (label.clone(), (value.clone(), at))

@@ -5,8 +5,15 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// Keys of this product, and forms that the specification's list omits.
-const EXTENSIONS: [&str; 21] = [
+const EXTENSIONS: &[&str] = &[
     "services.*.x-cluster.resolved",
+    "services.*.x-cluster.schedule",
+    "services.*.x-cluster.timezone",
+    "services.*.x-cluster.overlap",
+    "services.*.x-cluster.deadline",
+    "services.*.x-cluster.missed",
+    "services.*.x-cluster.history",
+    "services.*.x-cluster.on-unknown",
     "services.*.x-cluster.proxy_protocol",
     "services.*.x-cluster.http",
     "services.*.x-cluster.http.tls",

@@ -342,6 +342,7 @@ mod tests {
             depends_on: Vec::new(),
             shares_with: Vec::new(),
             one_time_job: None,
+            schedule: None,
             networking: model::Networking::default(),
             round_robin: false,
             proxy_protocol_ports: [].into(),

@@ -64,6 +64,7 @@ pub(crate) fn service(script: &str) -> ServiceSpec {
         depends_on: vec![],
         shares_with: vec![],
         one_time_job: None,
+        schedule: None,
         networking: model::Networking::default(),
         round_robin: false,
         proxy_protocol_ports: [].into(),

@@ -12,8 +12,11 @@ mod one_offs;
 mod ports;
 mod privileges;
 mod projects;
+mod rebalancing;
 mod recovery;
+mod restarts;
 mod rollouts;
+mod schedules;
 mod shared_containers;
 mod tasks;
 mod volumes;
@@ -75,6 +78,9 @@ impl State {
             Command::RunOneOff(c) => self.run_one_off(now, c),
             Command::RemoveOneOff(c) => self.remove_one_off(c),
             Command::ControlRollout(c) => self.set_rollout(now, c),
+            Command::Restart(c) => self.restart(now, c),
+            Command::RunJob(c) => self.run_job(now, c),
+            Command::Rebalance(action) => Ok(self.control_rebalancing(now, *action)),
             Command::SetNode(c) => self.set_node(now, c),
             Command::RemoveNode(c) => self.remove_node(now, c),
             Command::SetToken { role, token } => self.set_token(*role, token),
@@ -110,6 +116,7 @@ impl State {
     }
 
     fn record_event(&mut self, now: Now, event: Event) {
+        self.postpone_rebalancing(now, &event);
         if self.events.len() >= MAX_EVENTS {
             self.events.pop_front();
         }

@@ -241,6 +241,7 @@ impl State {
         if !remove.force {
             self.check_data_loss(remove.node)?;
         }
+        self.abandon_runs_on(now, &node);
         let gone: Vec<TaskId> = self.tasks_on(remove.node).map(|t| t.id).collect();
         for id in gone {
             self.remove_task(id);

@@ -51,6 +51,8 @@ impl State {
             scale: 1,
             removing: false,
             one_off: true,
+            cursor: None,
+            run: None,
             virtual_address: None,
             slots: OrdMap::new(),
         };
@@ -60,11 +62,13 @@ impl State {
 
     /// Removes the oldest one-off container that has ended if the limit is reached.
     fn limit_one_offs(&mut self, project: &ProjectName) -> Result<(), Refusal> {
-        if self.one_offs_of(project).count() < MAX_ONE_OFFS_PER_PROJECT {
+        // Runs of scheduled jobs have their own limits.
+        let commands = || self.one_offs_of(project).filter(|s| s.run.is_none());
+        if commands().count() < MAX_ONE_OFFS_PER_PROJECT {
             return Ok(());
         }
         let over = |s: &&Service| s.slots.values().any(|record| record.given_up);
-        let Some(oldest) = self.one_offs_of(project).filter(over).map(|s| s.id).min() else {
+        let Some(oldest) = commands().filter(over).map(|s| s.id).min() else {
             let what = format!("one-off containers of {project}");
             return Err(Refusal::LimitExceeded { what, limit: MAX_ONE_OFFS_PER_PROJECT as u64 });
         };

@@ -18,6 +18,7 @@ impl State {
         self.check_generation(name, deploy.expected_generation)?;
         self.check_limits(deploy)?;
         let deploy = &*self.assign_ports(deploy)?;
+        self.check_schedule_count(deploy)?;
         self.check_ports(deploy)?;
         self.check_http_rules(name, &deploy.spec.services)?;
         dependencies::check(&deploy.spec.services)?;
@@ -77,6 +78,7 @@ impl State {
         for id in project.services.values() {
             self.drop_unused_specs(*id);
         }
+        self.update_schedules(now, &project);
         self.projects.insert(name.clone(), project);
         self.store_contents(&deploy.contents);
         self.remove_unused_contents();
@@ -129,6 +131,8 @@ impl State {
                 virtual_address: self.free_virtual_address(),
                 removing: false,
                 one_off: false,
+                cursor: None,
+                run: None,
                 slots: OrdMap::new(),
             };
             self.services.insert(id, service);
@@ -340,6 +344,7 @@ impl ServiceSpec {
             && self.networks == other.networks
             && self.networking.uses_same_networks(&other.networking)
             && self.shares_with == other.shares_with
+            && self.schedule.is_some() == other.schedule.is_some()
             && host_ports(self) == host_ports(other)
     }
 }

@@ -37,6 +37,11 @@ impl State {
             Change::AdvanceRollout { service, last_changed_index, step } => {
                 self.advance_rollout(now, *service, *last_changed_index, step)
             }
+            Change::AdvanceSchedule { .. } => self.advance_schedule(now, change, position),
+            Change::EndRun { run, result } => self.end_run(now, *run, result),
+            Change::StartMove { task, node } => self.start_move(now, *task, *node, position),
+            Change::EndMove { successor, failed } => self.end_move(*successor, *failed),
+            Change::EndRebalancing => std::mem::take(&mut self.rebalancing.requested),
             Change::DeleteTask { task } => {
                 let ended = self.tasks.get(task).is_some_and(|t| t.state.has_ended());
                 if ended {
@@ -72,7 +77,7 @@ impl State {
         }
     }
 
-    fn create_task(&mut self, now: Now, change: &Change, position: &mut u32) -> bool {
+    pub(super) fn create_task(&mut self, now: Now, change: &Change, position: &mut u32) -> bool {
         let Change::CreateTask { service, generation, slot, node, newest_task, cause } = change
         else {
             return false;

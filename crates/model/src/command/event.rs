@@ -3,7 +3,7 @@
 
 use crate::{
     Availability, ContentKey, NodeId, NodeName, Privilege, ProjectName, Readiness, Role,
-    RolloutPhase, ServiceName, TaskId, TaskState, Time, VolumeKey, WallTime,
+    RolloutPhase, RunResult, ServiceName, SkipReason, TaskId, TaskState, Time, VolumeKey, WallTime,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -122,6 +122,34 @@ pub enum Event {
         from: u32,
         /// After.
         to: u32,
+    },
+    /// A user restarted a service.
+    ServiceRestarted {
+        /// The service, such as `shop/web`.
+        service: String,
+    },
+    /// A run of a scheduled job was created.
+    RunStarted {
+        /// The run, such as `shop/backup-run-7`.
+        run: String,
+        /// Its scheduled time; `None` if a user started it.
+        scheduled_at: Option<WallTime>,
+    },
+    /// A run of a scheduled job has a result.
+    RunEnded {
+        /// The run.
+        run: String,
+        /// The result.
+        result: RunResult,
+    },
+    /// A scheduled time started no run.
+    RunSkipped {
+        /// The job, such as `shop/backup`.
+        job: String,
+        /// The scheduled time; the first one if several were missed.
+        scheduled_at: WallTime,
+        /// The reason.
+        reason: SkipReason,
     },
     /// An external secret or config was created or removed.
     #[serde(rename = "Content")]
@@ -253,6 +281,7 @@ impl fmt::Display for VolumeEvent {
 }
 
 impl fmt::Display for Event {
+    #[expect(clippy::too_many_lines, reason = "one arm for each event")]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::ClusterCreated { node } => write!(f, "cluster created on {node}"),
@@ -282,6 +311,13 @@ impl fmt::Display for Event {
             }
             Self::ServiceScaled { project, service, from, to } => {
                 write!(f, "{project}/{service} scaled from {from} to {to}")
+            }
+            Self::ServiceRestarted { service } => write!(f, "{service}: restart requested"),
+            Self::RunStarted { run, scheduled_at: Some(at) } => write!(f, "{run} started for {at}"),
+            Self::RunStarted { run, scheduled_at: None } => write!(f, "{run} started by a user"),
+            Self::RunEnded { run, result } => write!(f, "{run} {result}"),
+            Self::RunSkipped { job, scheduled_at, reason } => {
+                write!(f, "{job}: run for {scheduled_at} skipped: {reason}")
             }
             Self::ContentChanged { key, created: true } => write!(f, "{key} created"),
             Self::ContentChanged { key, created: false } => write!(f, "{key} removed"),

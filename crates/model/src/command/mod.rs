@@ -12,8 +12,9 @@ pub use volume::*;
 
 use crate::{
     Availability, ClusterId, Content, ContentId, ContentKey, CreateContent, Mesh, NodeId, NodeInfo,
-    NodeName, Privilege, ProjectName, ProjectSpec, Readiness, RequestId, Role, RolloutAction,
-    RolloutStep, ServiceId, ServiceName, Slot, TaskId, TaskStatus, Time, VolumeKey, WallTime,
+    NodeName, Privilege, ProjectName, ProjectSpec, Readiness, RebalanceAction, RequestId, Role,
+    RolloutAction, RolloutStep, RunResult, ServiceId, ServiceName, Slot, TaskId, TaskStatus, Time,
+    VolumeKey, WallTime,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +27,7 @@ use std::time::Duration;
 pub struct Entry {
     /// Cluster time at the leader.
     pub at: Time,
-    /// The leader's wall clock, for display only.
+    /// The leader's wall clock, for display and as the start of new schedules.
     pub wall: WallTime,
     /// Identifies the client's request, so that a retry is applied once.
     pub request: Option<RequestId>,
@@ -72,6 +73,12 @@ pub enum Command {
     /// A user pauses, resumes or undoes roll-outs.
     #[serde(rename = "SetRollout")]
     ControlRollout(ControlRollout),
+    /// A user replaces the replicas of services without changing their specs.
+    Restart(RestartServices),
+    /// A user starts a run of a scheduled job.
+    RunJob(RunJob),
+    /// A user starts or configures rebalancing.
+    Rebalance(RebalanceAction),
     /// A user sets a node's availability, role or labels.
     SetNode(SetNode),
     /// A user removes a node.
@@ -240,6 +247,24 @@ pub struct ControlRollout {
     pub action: RolloutAction,
 }
 
+/// Replaces the replicas of services, at the pace of a roll-out.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestartServices {
+    /// The project.
+    pub project: ProjectName,
+    /// The services; if empty, all except jobs and services that have completed.
+    pub services: BTreeSet<ServiceName>,
+}
+
+/// Starts a run of a scheduled job now.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunJob {
+    /// The project.
+    pub project: ProjectName,
+    /// The scheduled service.
+    pub service: ServiceName,
+}
+
 /// Changes the settings of a node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SetNode {
@@ -330,6 +355,42 @@ pub enum Change {
         /// The new phase.
         step: RolloutStep,
     },
+    /// Moves the cursor of a schedule. Requires that it is still at `from`.
+    AdvanceSchedule {
+        /// The scheduled service.
+        job: ServiceId,
+        /// The current position.
+        from: WallTime,
+        /// The new position.
+        to: WallTime,
+        /// The first scheduled time that passed without a run, for the event.
+        missed: Option<WallTime>,
+        /// Start a run for the time `to`.
+        start: bool,
+    },
+    /// Records the result of a run. Requires that the run has no final result yet.
+    EndRun {
+        /// The run's service.
+        run: ServiceId,
+        /// The result.
+        result: RunResult,
+    },
+    /// Creates a task's successor on another node. Requires that the task serves and no other one is moving.
+    StartMove {
+        /// The task.
+        task: TaskId,
+        /// The node of its successor.
+        node: NodeId,
+    },
+    /// Ends the current move. Requires that it is still the move to `successor`.
+    EndMove {
+        /// The task that the move created.
+        successor: TaskId,
+        /// The successor did not become healthy.
+        failed: bool,
+    },
+    /// Completes a user's request for rebalancing.
+    EndRebalancing,
     /// Deletes the record of a task. Requires that the task has ended.
     #[serde(rename = "Forget")]
     DeleteTask {
@@ -400,6 +461,10 @@ pub enum Cause {
         /// The new generation.
         generation: u64,
     },
+    /// The replica moves to a node with fewer replicas of its service.
+    Rebalancing,
+    /// The task's run of a scheduled job has failed or was replaced.
+    RunEnded,
     /// Another task already runs the slot, or has completed its job.
     Duplicate(TaskId),
     /// A dependency with `restart: true` was updated.
@@ -425,6 +490,8 @@ impl fmt::Display for Cause {
             Self::DependencyUpdated(service) => {
                 write!(f, "dependency {service} was updated")
             }
+            Self::Rebalancing => f.write_str("rebalancing"),
+            Self::RunEnded => f.write_str("its run has ended"),
             Self::Duplicate(t) => write!(f, "task {t} already runs this replica"),
         }
     }

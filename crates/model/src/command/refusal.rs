@@ -2,7 +2,8 @@
 
 use crate::{
     ContentRefusal, NetworkRefusal, NodeId, NodeName, Privilege, PrivilegeKind, ProjectName, Role,
-    RollbackBlocker, RolloutAction, ServiceName, VolumeKey, VolumeName, format_privileges,
+    RollbackBlocker, RolloutAction, ServiceName, SkipReason, VolumeKey, VolumeName,
+    format_privileges,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -71,6 +72,25 @@ pub enum Refusal {
     #[error("cannot scale {0}: it is a job that runs once")]
     #[serde(rename = "OnceHasNoScale")]
     CannotScaleOneTimeJob(ServiceName),
+    /// A scheduled job has no replicas to restart.
+    #[error("cannot restart {0}: it is a scheduled job; `clusterctl jobs run {0}` starts a run")]
+    CannotRestartScheduledJob(ServiceName),
+    /// The service cannot be restarted during a roll-out.
+    #[error(
+        "cannot restart {0}: its roll-out is in progress or paused; see `clusterctl rollout status`"
+    )]
+    RolloutInProgress(ServiceName),
+    /// The service has no schedule.
+    #[error("{0} is not a scheduled job; `clusterctl run {0}` runs its command once")]
+    NotAScheduledJob(ServiceName),
+    /// The job's overlap policy forbids another run.
+    #[error("cannot run {job} now: {reason}; see `clusterctl jobs history {job}`")]
+    CannotRunJob {
+        /// The scheduled service.
+        job: ServiceName,
+        /// The reason.
+        reason: SkipReason,
+    },
     /// The services request host access that the project was not granted.
     #[error(
         "{project} requests host access that it was not granted: {list}; to grant it, run `clusterctl policy grant -p {project} {list}`",

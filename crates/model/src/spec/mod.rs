@@ -1,20 +1,24 @@
 //! Specs: the desired state of projects and services, as users deploy them. The cluster never edits a spec.
 
+mod calendar;
 mod container;
 mod engine_options;
 mod hooks;
 mod networks;
 mod ports;
 mod privileges;
+mod schedule;
 mod scheduling;
 pub mod template;
 
+pub use calendar::*;
 pub use container::*;
 pub use engine_options::*;
 pub use hooks::*;
 pub use networks::*;
 pub use ports::*;
 pub use privileges::*;
+pub use schedule::*;
 pub use scheduling::*;
 
 use crate::{
@@ -103,6 +107,9 @@ pub struct ServiceSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "once")]
     pub one_time_job: Option<OneTimeJob>,
+    /// Set for a job that runs at certain times. `mode` then describes each run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<Schedule>,
     /// Container ports that receive a PROXY protocol header with the client's address. Applies to TCP ports
     /// in ingress mode.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]

@@ -4,14 +4,18 @@
 //! their own and nobody holds a lock. Only [`State::apply`] changes a state.
 
 mod content;
+mod job_run;
 mod node;
+mod rebalancing;
 mod rollout;
 mod service;
 mod task;
 mod volume_origin;
 
 pub use content::*;
+pub use job_run::*;
 pub use node::*;
+pub use rebalancing::*;
 pub use rollout::*;
 pub use service::*;
 pub use task::*;
@@ -83,6 +87,9 @@ pub struct State {
     pub services: OrdMap<ServiceId, Service>,
     /// Tasks, including ended ones until the planner deletes them.
     pub tasks: OrdMap<TaskId, Task>,
+    /// The setting and the progress of rebalancing.
+    #[serde(default, skip_serializing_if = "Rebalancing::is_default")]
+    pub rebalancing: Rebalancing,
     /// Volumes that are assigned to a node.
     pub volumes: OrdMap<VolumeKey, Volume>,
     /// Content of secrets and configs, kept while a spec or an external secret or config refers to it.

@@ -1,8 +1,9 @@
 //! Projects, services and volumes, and the failure history of each slot.
 
 use crate::{
-    NetworkKey, NetworkSpec, NodeId, Privilege, ProjectName, Rollout, ServiceId, ServiceName,
-    ServiceSpec, Slot, TaskId, Time, VolumeKey, VolumeName, VolumeSpec, WallTime,
+    JobRun, NetworkKey, NetworkSpec, NodeId, Privilege, ProjectName, Rollout, ScheduleCursor,
+    ServiceId, ServiceName, ServiceSpec, Slot, TaskId, Time, VolumeKey, VolumeName, VolumeSpec,
+    WallTime,
 };
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
@@ -83,6 +84,12 @@ pub struct Service {
     /// A one-off container. The project does not list it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub one_off: bool,
+    /// Set for a scheduled job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cursor: Option<ScheduleCursor>,
+    /// Set if this one-off service is a run of a scheduled job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<JobRun>,
     /// Failure history by slot.
     pub slots: OrdMap<Slot, SlotRecord>,
 }

@@ -84,6 +84,22 @@ fn feature_level_of_a_deploy_depends_on_its_services() {
 }
 
 #[test]
+fn schedules_restarts_and_rebalancing_need_level_4() {
+    let state = with_level(3).state;
+    let calendar = Calendar { expression: "@daily".into(), time_zone: "UTC".into() };
+    let project: ProjectName = "shop".parse().unwrap();
+    for command in [
+        changed(|spec| spec.schedule = Some(Schedule::new(calendar))),
+        Command::RunJob(RunJob { project: project.clone(), service: "web".parse().unwrap() }),
+        Command::Restart(RestartServices { project, services: BTreeSet::new() }),
+        Command::Rebalance(RebalanceAction::Start),
+    ] {
+        assert!(state.unsupported_by_nodes(&command).is_some(), "{command:?}");
+    }
+    assert_eq!(state.rebalancing, Rebalancing::default(), "an older manager has no such field");
+}
+
+#[test]
 fn old_releases_without_rollouts_compute_the_same_state() {
     let mut log = with_level(2);
     log.apply(changed(|_| {}));

@@ -2,8 +2,10 @@
 //!
 //! `filters` decides which nodes accept a task and explains rejections, `ranking` orders the accepting nodes,
 //! `capacity` tracks free resources while this plan places tasks, `references` keeps services close to those
-//! they refer to, and `volume_home` binds a service to the node of its volumes.
+//! they refer to, `volume_home` binds a service to the node of its volumes, and `balance` finds replicas that
+//! would be better placed elsewhere.
 
+mod balance;
 mod capacity;
 mod filters;
 mod ranking;
@@ -11,6 +13,7 @@ mod references;
 mod request;
 mod volume_home;
 
+pub(crate) use balance::{Move, find_moves, may_be_unbalanced};
 pub(crate) use capacity::Capacity;
 pub(crate) use filters::{
     node_rejection, pinned_rejection, satisfies_constraints, unmet_constraint,

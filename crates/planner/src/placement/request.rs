@@ -127,6 +127,15 @@ impl<'r, 'a> Request<'r, 'a> {
         (1..=path.len()).map(nodes_with_replica).collect()
     }
 
+    /// Stops counting a task that moves away from a node.
+    pub(crate) fn remove_replica(&mut self, node: usize) {
+        self.replicas[node] -= 1;
+        let path = self.path(node);
+        for depth in 1..=path.len() {
+            self.spread.entry(path[..depth].to_vec()).and_modify(|count| *count -= 1);
+        }
+    }
+
     /// Counts a task on a node.
     pub(crate) fn add_replica(&mut self, node: usize) {
         self.replicas[node] += 1;

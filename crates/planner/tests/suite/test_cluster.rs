@@ -45,6 +45,7 @@ pub(crate) fn spec(replicas: u32) -> ServiceSpec {
         depends_on: Vec::new(),
         shares_with: Vec::new(),
         one_time_job: None,
+        schedule: None,
         networking: model::Networking::default(),
         round_robin: false,
         proxy_protocol_ports: BTreeSet::new(),

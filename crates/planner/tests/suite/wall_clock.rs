@@ -1,4 +1,4 @@
-//! Wall clocks are only for display. They never affect a decision.
+//! Wall clocks affect no decision, except the start of scheduled jobs.
 
 use crate::test_cluster::{TestCluster, image, secs, spec};
 use model::{Change, Readiness, WallTime};

@@ -65,9 +65,11 @@ fn is_rollback(change: &model::Change) -> bool {
 fn same_counts(was: &State, is: &State) -> bool {
     let same = |s: &model::Service| {
         let before = was.services.get(&s.id);
-        before.is_some_and(|b| {
-            (b.scale, b.generation, b.removing) == (s.scale, s.generation, s.removing)
-        })
+        // The leader creates and removes the runs of scheduled jobs.
+        s.run.is_some()
+            || before.is_some_and(|b| {
+                (b.scale, b.generation, b.removing) == (s.scale, s.generation, s.removing)
+            })
     };
     was.services.ptr_eq(&is.services) || is.services.values().all(same)
 }
