@@ -48,7 +48,7 @@ impl Binaries {
 
     /// Finds the programs or builds them, once per process.
     ///
-    /// Under cargo it always builds them, with this program's own profile, and shows cargo's output.
+    /// The variable `LAB_BINARIES` names a folder to take them from. Without it, under cargo it always builds them, with this program's own profile, and shows cargo's output.
     /// Otherwise it takes the programs beside this one, and builds them only if they are missing and the
     /// sources are there.
     ///
@@ -63,6 +63,9 @@ impl Binaries {
     }
 
     fn search() -> Result<Self, LabError> {
+        if let Some(folder) = env::var_os("LAB_BINARIES") {
+            return Self::in_folder(Path::new(&folder));
+        }
         let own = env::current_exe().map_err(LabError::io("find", "this program"))?;
         let beside = own.parent().unwrap_or(Path::new("/"));
         let by_hand = env::var_os("CARGO").is_none();
