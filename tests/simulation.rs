@@ -6,7 +6,7 @@
 //! `SMALL=1`. `SEED=n` runs a single seed (with `WIDE=1` as a larger run), and `STOP=1` stops at the first
 //! failure. The first failing seed is printed as a scenario, which up to `TRIES=n` further runs make shorter.
 
-use simulator::{Report, Size, reduce, run};
+use simulator::{Curve, Report, Size, reduce, run};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
@@ -158,4 +158,16 @@ fn the_same_seed_gives_the_same_trace() {
         })
         .collect();
     assert_ne!(all[0], all[1], "seeds differ");
+}
+
+#[test]
+fn autoscaling_keeps_its_invariants_under_every_load_curve() {
+    let runs: Vec<_> =
+        (0..SEEDS).map(simulator::run_autoscaling).collect::<Result<_, _>>().unwrap();
+    for curve in [Curve::Steady, Curve::Daily, Curve::Spike, Curve::FailingMetric] {
+        let changes: usize =
+            runs.iter().filter(|(of, _)| *of == curve).map(|(_, changes)| changes).sum();
+        println!("{curve:?}: {changes} changes of size");
+        assert!(changes > 0, "{curve:?} never changed the size");
+    }
 }

@@ -6,6 +6,7 @@
 //! they are reported as ignored. `KEEP_LAB=1` keeps the lab for inspection. Start with `cluster.rs`.
 
 mod access;
+mod autoscaling;
 mod basics;
 mod bundles;
 mod chaos;
@@ -160,6 +161,11 @@ fn feature_tests(shared: &SharedCluster) -> Vec<Trial> {
         shared.test(
             "attack_19_secrets_reach_containers_only",
             secrets::secrets_reach_containers_only,
+        ),
+        shared.test("autoscaled_replicas_follow_the_load", autoscaling::replicas_follow_the_load),
+        shared.acceptance_test(
+            "autoscaled_replicas_are_stopped_after_the_hold_time",
+            autoscaling::replicas_are_stopped_after_the_hold_time,
         ),
         shared.test("drain_and_activate", scheduling::drain_and_activate),
         shared

@@ -185,7 +185,15 @@ pub(crate) fn attack_26_two_admins(cluster: &Cluster) -> TestResult {
         grpc::local(cluster, 2, async move |mut admin| {
             let request = Some(v1::RequestId { stamp, high: 26, low: count.into() });
             let counts = [("clock".to_owned(), count)].into_iter().collect();
-            admin.scale(v1::ScaleRequest { request, project: "app".into(), counts, seen }).await
+            admin
+                .scale(v1::ScaleRequest {
+                    request,
+                    project: "app".into(),
+                    counts,
+                    seen,
+                    automatic: Vec::new(),
+                })
+                .await
         })
     };
     assert!(scale(2)?.is_ok());

@@ -9,7 +9,7 @@ use std::{
 };
 
 /// Each program with its Debian package.
-const REQUIRED_PROGRAMS: [(&str, &str); 15] = [
+const REQUIRED_PROGRAMS: [(&str, &str); 16] = [
     ("dockerd", "docker.io"),
     ("docker", "docker.io"),
     ("ip", "iproute2"),
@@ -21,6 +21,7 @@ const REQUIRED_PROGRAMS: [(&str, &str); 15] = [
     ("setsid", "util-linux"),
     ("hostname", "hostname"),
     ("curl", "curl"),
+    ("wrk", "wrk"),
     ("openssl", "openssl"),
     ("mkfs.ext4", "e2fsprogs"),
     ("strace", "strace"),

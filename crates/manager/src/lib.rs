@@ -7,6 +7,7 @@
 //!
 //! Begin with [`Input`] and [`Manager::handle`], then read `failure_detector.rs` for the rules of liveness.
 
+mod autoscaler;
 mod failure_detector;
 mod heartbeats;
 mod input;
@@ -15,6 +16,7 @@ mod links;
 mod manager;
 mod probes;
 
+pub use autoscaler::{Autoscaler, MEASURE_INTERVAL, Measurement};
 pub use input::{Event, Input, Output, ProposalId, ProposalResult};
 pub use links::BrokenLink;
 pub use manager::Manager;

@@ -13,6 +13,8 @@ const FIRST: u32 = 2;
 pub(crate) const ROLLOUTS: u32 = 3;
 /// Adds bundles: files that lie beside a Compose file.
 const BUNDLES: u32 = 4;
+/// Adds autoscaling.
+const AUTOSCALING: u32 = 4;
 /// Adds the identity of volumes, and commands about single volumes.
 pub(crate) const VOLUME_IDENTITY: u32 = 4;
 /// Adds published ports that the cluster chooses, and the same host port for services on different nodes.
@@ -45,6 +47,12 @@ impl Command {
             | Self::ControlRollout(_)
             | Self::CreateContent(_)
             | Self::RemoveContent(_) => 3,
+            Self::Autoscale(_) | Self::ResumeAutoscaling(_) => AUTOSCALING,
+            Self::Deploy(deploy)
+                if deploy.spec.services.values().any(|s| s.autoscale.is_some()) =>
+            {
+                AUTOSCALING
+            }
             Self::ChangeVolume(_) => VOLUME_IDENTITY,
             Self::Restart(_) | Self::RunJob(_) => SCHEDULES,
             Self::Rebalance(_) => REBALANCING,

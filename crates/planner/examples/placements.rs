@@ -121,6 +121,7 @@ fn deploy(state: &mut State, services: usize, replicas: usize) {
         rollback: UpdatePolicy::default(),
         ports: Vec::new(),
         networks: Vec::new(),
+        autoscale: None,
         referenced_services: Vec::new(),
         depends_on: Vec::new(),
         shares_with: Vec::new(),

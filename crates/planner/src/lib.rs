@@ -21,11 +21,13 @@
 //! - `garbage_collection`: which ended tasks can be deleted?
 //! - `voters`: which managers vote?
 //! - `schedules`: which scheduled jobs are due? Only this module depends on the wall clock.
+//! - `autoscale`: how many replicas does the load need? The leader calls it with measurements, beside [`plan`].
 //! - `node_losses`: what would happen if a node were lost?
 //!
 //! `service` applies these rules to one service; `context` holds the indexed state, and `draft` the plan
 //! under construction.
 
+pub mod autoscale;
 mod colocation;
 mod context;
 mod dependencies;

@@ -9,6 +9,7 @@
 //! failing seed into a short script.
 
 mod agents;
+mod autoscaling;
 mod bootstrap;
 mod clients;
 mod cluster;
@@ -32,5 +33,6 @@ mod trace;
 mod view_changes;
 mod workload;
 
+pub use autoscaling::{Curve, run_autoscaling};
 pub use run::{Report, Size, run};
 pub use shrink::{Reduced, reduce};

@@ -38,6 +38,7 @@ pub(crate) fn spec() -> ServiceSpec {
         rollback: UpdatePolicy::default(),
         ports: vec![],
         networks: vec![],
+        autoscale: None,
         referenced_services: vec![],
         depends_on: vec![],
         shares_with: vec![],

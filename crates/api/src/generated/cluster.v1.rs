@@ -586,6 +586,18 @@ pub struct UsageReply {
     /// Absent if the host does not report it.
     #[prost(message, optional, tag = "2")]
     pub host: ::core::option::Option<Usage>,
+    /// Absent if the edge does not answer.
+    #[prost(message, optional, tag = "160")]
+    pub requests: ::core::option::Option<RequestCounts>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RequestCounts {
+    /// HTTP requests that the node's edge has answered since its start, by service, such as `shop/web`.
+    #[prost(btree_map = "string, uint64", tag = "1")]
+    pub by_service: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TaskUsage {
@@ -2734,6 +2746,22 @@ pub struct ServiceSummary {
     /// The newest roll-out; absent if there was none.
     #[prost(message, optional, tag = "20")]
     pub rollout: ::core::option::Option<RolloutSummary>,
+    /// Absent unless the service has an autoscaling policy.
+    #[prost(message, optional, tag = "160")]
+    pub autoscale: ::core::option::Option<AutoscaleSummary>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AutoscaleSummary {
+    #[prost(uint32, tag = "1")]
+    pub min: u32,
+    #[prost(uint32, tag = "2")]
+    pub max: u32,
+    /// A user has fixed the number of replicas.
+    #[prost(bool, tag = "3")]
+    pub fixed: bool,
+    /// The change that led to the current size, for people; empty if there was none.
+    #[prost(string, tag = "4")]
+    pub last_change: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RolloutSummary {
@@ -3236,6 +3264,9 @@ pub struct ScaleRequest {
     >,
     #[prost(uint64, tag = "4")]
     pub seen: u64,
+    /// Services whose size the autoscaler decides again. Not together with `counts`.
+    #[prost(string, repeated, tag = "160")]
+    pub automatic: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WriteReply {

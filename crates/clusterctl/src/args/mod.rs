@@ -251,9 +251,9 @@ pub(crate) struct Ps {
 
 #[derive(Debug, ClapArgs)]
 pub(crate) struct Scale {
-    /// Services with their new number of replicas, such as web=4
+    /// Services with their new number of replicas, such as web=4; web=auto resumes autoscaling
     #[arg(required = true, value_name = "SERVICE=COUNT", value_parser = scale)]
-    pub(crate) counts: Vec<(String, u32)>,
+    pub(crate) counts: Vec<(String, Option<u32>)>,
     /// Do not wait until the services are healthy
     #[arg(short, long)]
     pub(crate) detach: bool,
@@ -305,10 +305,11 @@ pub(crate) struct Restart {
     pub(crate) detach: bool,
 }
 
-fn scale(text: &str) -> Result<(String, u32), String> {
+/// Parses `SERVICE=COUNT`. The count is `None` for `auto`.
+fn scale(text: &str) -> Result<(String, Option<u32>), String> {
     let invalid = || "expected SERVICE=COUNT, such as web=4".to_owned();
     let (service, count) = text.split_once('=').ok_or_else(invalid)?;
-    let count = count.parse().map_err(|_| invalid())?;
+    let count = (count != "auto").then(|| count.parse()).transpose().map_err(|_| invalid())?;
     if service.is_empty() { Err(invalid()) } else { Ok((service.to_owned(), count)) }
 }
 

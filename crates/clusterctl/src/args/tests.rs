@@ -47,8 +47,13 @@ fn commands_of_docker_compose_name_their_replacement() {
 
 #[test]
 fn scale_accepts_several_services() {
-    let Command::Scale(scale) = parse("scale web=4 api=0").unwrap().command else { panic!() };
-    assert_eq!(scale.counts, [("web".to_owned(), 4), ("api".to_owned(), 0)]);
+    let Command::Scale(scale) = parse("scale web=4 api=0 jobs=auto").unwrap().command else {
+        panic!()
+    };
+    assert_eq!(
+        scale.counts,
+        [("web".into(), Some(4)), ("api".into(), Some(0)), ("jobs".into(), None)]
+    );
     for wrong in ["scale", "scale web", "scale web=", "scale web=-1", "scale =3"] {
         assert_eq!(parse(wrong).unwrap_err().exit_code(), 2, "{wrong}");
     }

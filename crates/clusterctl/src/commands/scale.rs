@@ -25,7 +25,15 @@ pub(crate) async fn scale(session: &Session, args: Scale) -> Result<(), Failure>
         let request = ScaleRequest {
             request: Some(id),
             project: project.name.clone(),
-            counts: counts.iter().cloned().collect(),
+            counts: counts
+                .iter()
+                .filter_map(|(name, count)| Some((name.clone(), (*count)?)))
+                .collect(),
+            automatic: counts
+                .iter()
+                .filter(|(_, count)| count.is_none())
+                .map(|(name, _)| name.clone())
+                .collect(),
             seen: project.generation,
         };
         client.scale(request).await
@@ -33,6 +41,19 @@ pub(crate) async fn scale(session: &Session, args: Scale) -> Result<(), Failure>
     .await?;
     for scaled in &reply.scaled {
         session.output.info(&describe_scaling(&project.name, scaled));
+    }
+    for service in
+        project.services.iter().filter(|s| s.project == project.name && s.autoscale.is_some())
+    {
+        let name = format!("{}/{}", service.project, service.name);
+        let line = match counts.iter().find(|(given, _)| *given == service.name) {
+            Some((_, Some(_))) => {
+                format!("{name}  autoscaling paused; resume it with `clusterctl scale {name}=auto`")
+            }
+            Some((_, None)) => format!("{name}  autoscaling resumed"),
+            None => continue,
+        };
+        session.output.info(&crate::output::text::escape(&line));
     }
     if !args.detach {
         let goal = Goal::Deployed {
@@ -59,14 +80,17 @@ pub(crate) fn describe_scaling(project: &str, scaled: &Scaled) -> String {
 
 /// New numbers of replicas by service, and the project if the names or the flag contain it.
 struct ScaleTarget {
-    counts: Vec<(String, u32)>,
+    counts: Vec<(String, Option<u32>)>,
     project: Option<String>,
 }
 
 /// Splits the project off names such as `shop/web`.
-fn split_project(counts: Vec<(String, u32)>, flag: Option<String>) -> Result<ScaleTarget, Failure> {
+fn split_project(
+    counts: Vec<(String, Option<u32>)>,
+    flag: Option<String>,
+) -> Result<ScaleTarget, Failure> {
     let mut project = flag;
-    let mut short: Vec<(String, u32)> = Vec::new();
+    let mut short: Vec<(String, Option<u32>)> = Vec::new();
     for (name, count) in counts {
         let service = match name.split_once('/') {
             Some((prefix, service)) => {
@@ -140,7 +164,7 @@ mod tests {
 
     #[test]
     fn services_may_be_given_with_their_project() {
-        let one = |name: &str| (name.to_owned(), 4);
+        let one = |name: &str| (name.to_owned(), Some(4));
         let ScaleTarget { counts, project } =
             split_project(vec![one("shop/web"), one("api")], None).unwrap();
         assert_eq!(counts, [one("web"), one("api")]);

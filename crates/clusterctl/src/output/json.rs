@@ -56,6 +56,7 @@ pub(crate) fn project(p: &v1::ProjectSummary) -> Value {
 pub(crate) fn service(s: &v1::ServiceSummary) -> Value {
     let waiting = |w: &v1::WaitingSummary| json!({"replica": w.replica, "reason": w.reason});
     json!({
+        "autoscale": s.autoscale.as_ref().map(|a| json!({"min": a.min, "max": a.max, "fixed": a.fixed, "last_change": a.last_change})),
         "project": s.project, "name": s.name, "one_off": s.one_off, "mode": s.mode, "image": s.image,
         "wanted": s.wanted, "completed": s.completed, "running": s.running, "healthy": s.healthy, "updated": s.updated,
         "ports": s.ports, "generation": s.generation, "waiting": list(&s.waiting, waiting),

@@ -125,6 +125,7 @@ fn a_service() -> ServiceSummary {
         ..RolloutSummary::default()
     };
     ServiceSummary {
+        autoscale: None,
         project: text("shop"),
         name: text("web"),
         mode: text("replicated"),

@@ -24,6 +24,7 @@ pub(crate) fn event_kind(event: &Event) -> &'static str {
         Event::RunEnded { result: RunResult::Unknown { .. }, .. } => "rununknown",
         Event::RunEnded { .. } => "runfailed",
         Event::RunSkipped { .. } => "runskipped",
+        Event::ServiceAutoscaled { .. } => "autoscaled",
         Event::ContentChanged { .. } => "content",
         Event::ProjectRemoved { .. } => "removed",
         Event::PrivilegesChanged { .. } => "policy",
@@ -52,6 +53,7 @@ pub(crate) fn project_of(event: &Event) -> Option<&str> {
         | Event::RunStarted { run: name, .. }
         | Event::RunEnded { run: name, .. }
         | Event::RunSkipped { job: name, .. }
+        | Event::ServiceAutoscaled { service: name, .. }
         | Event::RolloutChanged { service: name, .. } => name.split('/').next(),
         Event::VolumeAssigned { volume, .. } | Event::VolumeChanged { volume, .. } => {
             Some(volume.project.as_str())

@@ -1,6 +1,7 @@
 //! The control API for people (`Admin` in `proto/cluster/v1/admin.proto`). Each method checks that an administrator
 //! calls, then delegates to a file of this folder.
 
+mod autoscaling;
 pub(crate) mod backup;
 pub(crate) mod contents;
 mod deploy;
@@ -97,7 +98,12 @@ impl Admin for AdminService {
         let replicas = with_subject(&manager, &reading, |s| {
             s.replicas(&read.project, &message.services, message.all)
         });
-        let remarks = rollout::remarks(&reading.state, &read.project, &message.services);
+        let mut remarks = rollout::remarks(&reading.state, &read.project, &message.services);
+        if reading.state.services.values().any(|s| s.spec().autoscale.is_some()) {
+            let mut services = with_subject(&manager, &reading, |s| s.services(&read.project));
+            services.retain(|s| message.services.is_empty() || message.services.contains(&s.name));
+            remarks.extend(services.iter().filter_map(autoscaling::remark));
+        }
         Ok(Response::new(v1::ReplicasReply { read: Some(reading.info), replicas, remarks }))
     }
 

@@ -165,6 +165,7 @@ pub(crate) fn status(manager: &ManagerDriver, reading: Reading) -> v1::StatusRep
     });
     let losses = losses.collect();
     let (nodes, services) = with_subject(manager, &reading, |s| (s.nodes(), s.services("")));
+    let autoscaling: Vec<String> = services.iter().filter_map(super::autoscaling::remark).collect();
     let leader = manager.log.leader().map(|id| state.node_name(id)).unwrap_or_default();
     let ready =
         |id: &&NodeId| state.nodes.get(*id).is_some_and(|n| n.readiness == Readiness::Ready);
@@ -182,7 +183,8 @@ pub(crate) fn status(manager: &ManagerDriver, reading: Reading) -> v1::StatusRep
         nodes,
         services,
         losses,
-        remarks: [remarks(state, quorum), super::rollout::remarks(state, "", &[])].concat(),
+        remarks: [remarks(state, quorum), autoscaling, super::rollout::remarks(state, "", &[])]
+            .concat(),
         mesh: state.mesh().map(|m| format!("{}, {}", m.transport, m.pool)).unwrap_or_default(),
         mesh_code: mesh_code(state).into(),
         voting: voting(state, &manager.log.leadership().borrow().voters),

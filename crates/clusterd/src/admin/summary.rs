@@ -139,6 +139,7 @@ impl Subject<'_> {
                 .collect(),
             removed: service.removing,
             one_off: service.one_off,
+            autoscale: super::autoscaling::summary(service),
             rollout: super::rollout::summary(service),
         }
     }

@@ -12,7 +12,7 @@ use model::{
     Availability, Command, NodeId, Outcome, Refusal, Remove, RemoveNode, Role, Scale, SetNode,
     State,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
 use tonic::metadata::MetadataValue;
 
@@ -61,7 +61,15 @@ pub(crate) async fn scale(
     }
     let project = api::parse("project", &message.project)?;
     let seen = (message.seen > 0).then_some(message.seen);
-    let command = Command::Scale(Scale { project, replicas: counts, expected_generation: seen });
+    let automatic = message.automatic.iter().map(|service| api::parse("automatic", service));
+    let services: BTreeSet<_> = automatic.collect::<Result<_, _>>()?;
+    let command = match (counts.is_empty(), services.is_empty()) {
+        (_, true) => Command::Scale(Scale { project, replicas: counts, expected_generation: seen }),
+        (true, false) => Command::ResumeAutoscaling(model::ResumeAutoscaling { project, services }),
+        (false, false) => {
+            return Err(Status::invalid_argument("set numbers and `auto` in separate commands"));
+        }
+    };
     let (index, outcome) = propose(manager, command, message.request).await?;
     Ok(reply(index, &outcome))
 }

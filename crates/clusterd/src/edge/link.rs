@@ -156,6 +156,17 @@ impl EdgeLink {
         }
     }
 
+    /// Returns the HTTP requests that the edge has answered, by service. `None` while it does not answer.
+    pub(crate) fn request_counts(&self) -> Option<api::v1::RequestCounts> {
+        let mut counts = api::v1::RequestCounts::default();
+        for route in self.status()?.http_routes {
+            let service = format!("{}/{}", route.project, route.service);
+            *counts.by_service.entry(service).or_default() +=
+                route.http.classes.iter().sum::<u64>();
+        }
+        Some(counts)
+    }
+
     /// Registers the edge's metrics.
     pub(crate) fn register_metrics(&self, registry: &mut Registry) {
         let Some(status) = self.status() else { return };

@@ -159,6 +159,11 @@ impl ManagerDriver {
         self.manager.lock().expect("no panic while held").silences(clock::now())
     }
 
+    /// Returns the cluster time while this manager leads.
+    pub(crate) fn cluster_time(&self) -> Option<Time> {
+        self.manager.lock().expect("no panic while held").cluster_time(clock::now())
+    }
+
     /// Returns the broken links that this manager knows of.
     pub(crate) fn broken_links(&self) -> Vec<BrokenLink> {
         self.manager.lock().expect("no panic while held").broken_links(clock::now())

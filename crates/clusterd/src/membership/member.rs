@@ -192,6 +192,7 @@ fn start_managing_on(node: &Arc<NodeContext>, log: consensus::Log, key: ClusterK
     node.manager_tasks.spawn(role::follow_node_list(Arc::clone(node), Arc::clone(&manager)));
     node.manager_tasks
         .spawn(Arc::clone(&manager).track_applied_index(node.applied_index.subscribe()));
+    node.manager_tasks.spawn(super::autoscaling::run(Arc::clone(node), Arc::clone(&manager)));
     node.set_manager(Some(manager));
 }
 

@@ -3,6 +3,7 @@
 //! Start with `host.rs`, which holds the current membership, and `member.rs`, which starts its parts.
 
 pub(crate) mod arguments;
+mod autoscaling;
 pub(crate) mod cleanup;
 pub(crate) mod exclusion;
 pub(crate) mod found;

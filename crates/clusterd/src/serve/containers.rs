@@ -197,7 +197,8 @@ impl Containers for ContainersService {
         let tasks = measured
             .map(|(task, used)| v1::TaskUsage { task: Some(task), usage: Some(usage_of(used)) });
         let host = docker::host_usage().map(usage_of);
-        Ok(Response::new(v1::UsageReply { tasks: tasks.collect(), host }))
+        let requests = self.host.member()?.edge.request_counts();
+        Ok(Response::new(v1::UsageReply { tasks: tasks.collect(), host, requests }))
     }
 }
 

@@ -166,7 +166,19 @@ fn extension(spec: &ServiceSpec) -> Option<YamlValue> {
     let has_http = !spec.http.is_empty() || traefik::has_routers(spec.container.labels.keys());
     extension.put("http", has_http.then(rules));
     extension.put("prefer", spec.networking.prefer_local.then(|| text("local")));
+    extension.put("scale", spec.autoscale.as_ref().and_then(autoscale));
     extension.build()
+}
+
+fn autoscale(policy: &model::AutoscalePolicy) -> Option<YamlValue> {
+    let mut out = MapBuilder::default();
+    out.put("min", number(policy.min));
+    out.put("max", number(policy.max));
+    out.put("cpu", policy.cpu_percent.map(|percent| text(format!("{percent}%"))));
+    out.put("memory", policy.memory_percent.map(|percent| text(format!("{percent}%"))));
+    out.put("requests", policy.requests_per_second.map(|rate| text(format!("{rate}/s"))));
+    out.put("down_after", policy.scale_down_delay.map(|delay| text(duration_text(delay))));
+    out.build()
 }
 
 fn http_rule(rule: &HttpRule) -> YamlValue {

@@ -14,6 +14,7 @@ pub(super) const CLUSTER: KeyTable = &[
     ("on-unknown", Honoured),
     ("http", Honoured),
     ("prefer", Honoured),
+    ("scale", Honoured),
     ("proxy_protocol", Honoured),
 ];
 
@@ -22,5 +23,14 @@ pub(super) const CLUSTER_HTTP: KeyTable =
 
 pub(super) const CLUSTER_HTTP_TLS: KeyTable =
     &[("certificate", Honoured), ("key", Honoured), ("redirect", Honoured)];
+
+pub(super) const CLUSTER_SCALE: KeyTable = &[
+    ("min", Honoured),
+    ("max", Honoured),
+    ("cpu", Honoured),
+    ("memory", Honoured),
+    ("requests", Honoured),
+    ("down_after", Honoured),
+];
 
 pub(super) const PRE_START_CLUSTER: KeyTable = &[("on-unknown", Honoured), ("resolved", Honoured)];

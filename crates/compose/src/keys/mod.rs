@@ -83,6 +83,7 @@ pub(crate) enum Section {
     Model,
     External,
     Cluster,
+    ClusterScale,
     ClusterHttp,
     ClusterHttpTls,
 }
@@ -100,7 +101,7 @@ const BLKIO_RATE: &[&str] = &[
 ];
 
 /// All sections with the paths where they occur (`*` for a name, `[]` for a list item) and their keys.
-const SECTIONS: [(Section, &[&str], KeyTable); 56] = [
+const SECTIONS: [(Section, &[&str], KeyTable); 57] = [
     (Section::Top, &[""], top_level::TOP),
     (Section::Include, &["include[]"], top_level::INCLUDE),
     (Section::Service, &["services.*"], service::SERVICE),
@@ -166,6 +167,7 @@ const SECTIONS: [(Section, &[&str], KeyTable); 56] = [
         top_level::EXTERNAL,
     ),
     (Section::Cluster, &["services.*.x-cluster"], extension::CLUSTER),
+    (Section::ClusterScale, &["services.*.x-cluster.scale"], extension::CLUSTER_SCALE),
     (Section::PreStartCluster, &["services.*.pre_start[].x-cluster"], extension::PRE_START_CLUSTER),
     (
         Section::ClusterHttp,

@@ -1,5 +1,6 @@
 //! Reads a service. Each module reads one part of the specification, and [`read_service`] combines the parts.
 
+pub(crate) mod autoscale;
 pub(crate) mod build;
 pub(crate) mod command_line;
 pub(crate) mod container;
@@ -100,6 +101,7 @@ pub(crate) fn read_service(
         networks: network_settings.networks,
         networking: Networking::default(),
         round_robin: deploy.round_robin,
+        autoscale: None,
         referenced_services: Vec::new(),
         depends_on,
         shares_with: std::mem::take(&mut r.shared_parts),
@@ -116,6 +118,7 @@ pub(crate) fn read_service(
     spec.http =
         http::read_http_rules(r, &fields, name, &spec, &declarations.contents, &mut endpoints.http);
     schedule::read_schedule(r, &fields, &mut spec);
+    spec.autoscale = autoscale::read_autoscale(r, &fields, &spec);
     Service { spec, links, restart_location: deploy.restart_location }
 }
 

@@ -338,6 +338,7 @@ mod tests {
             rollback: model::UpdatePolicy::default(),
             ports: Vec::new(),
             networks: Vec::new(),
+            autoscale: None,
             referenced_services: Vec::new(),
             depends_on: Vec::new(),
             shares_with: Vec::new(),

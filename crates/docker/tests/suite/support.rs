@@ -60,6 +60,7 @@ pub(crate) fn service(script: &str) -> ServiceSpec {
         rollback: UpdatePolicy::default(),
         ports: vec![],
         networks: vec![],
+        autoscale: None,
         referenced_services: vec![],
         depends_on: vec![],
         shares_with: vec![],

@@ -18,7 +18,7 @@
 //!
 //! Paths: `/` returns the identity; `/health`; `/env` the environment; `/file/PATH` a file's content;
 //! `/write/PATH/TEXT` writes a file; `/sleep/MS` answers late; `/unhealthy` and `/healthy` set the health;
-//! `/crash/CODE` exits. Any path accepts a WebSocket upgrade (with the key of RFC 6455's example) and answers
+//! `/spin/ROUNDS` computes; `/crash/CODE` exits. Any path accepts a WebSocket upgrade (with the key of RFC 6455's example) and answers
 //! each message with the identity. When the file `/tmp/stop` appears, the server finishes its open requests
 //! and exits.
 //!
@@ -209,6 +209,10 @@ fn respond(path: &str) -> (&'static str, String) {
         "sleep" => {
             thread::sleep(Duration::from_millis(rest.parse().unwrap_or(0)));
             (OK, format!("{}\n", identity()))
+        }
+        "spin" => {
+            let rounds: u64 = rest.parse().unwrap_or(0);
+            (OK, format!("{}\n", (0..rounds).map(std::hint::black_box).fold(0, u64::wrapping_add)))
         }
         "crash" => std::process::exit(rest.parse().unwrap_or(3)),
         _ => ("404 Not Found", "not found\n".to_owned()),

@@ -4,6 +4,7 @@
 //! on the state and the entry only, so every manager refuses alike. Each file holds one family of commands.
 
 mod addresses;
+mod autoscaling;
 mod contents;
 mod dependencies;
 mod networks;
@@ -70,6 +71,8 @@ impl State {
             Command::Report(c) => self.report(now, c),
             Command::SetReadiness(c) => Ok(self.set_readiness(now, c)),
             Command::Plan(c) => Ok(self.apply_plan(now, c)),
+            Command::Autoscale(c) => Ok(self.autoscale(now, c)),
+            Command::ResumeAutoscaling(c) => self.resume_autoscaling(now, c),
             Command::Deploy(c) => self.deploy(now, c),
             Command::Scale(c) => self.scale(now, c),
             Command::Remove(c) => self.remove(now, c),

@@ -49,6 +49,7 @@ impl State {
             rollout: None,
             specs: OrdMap::unit(1, Arc::new(spec)),
             scale: 1,
+            autoscaling: crate::Autoscaling::default(),
             removing: false,
             one_off: true,
             cursor: None,

@@ -3,8 +3,9 @@
 use super::{Now, dependencies, shared_containers};
 use crate::limits::{MAX_PROJECTS, MAX_REPLICAS_PER_SERVICE, MAX_SERVICES_PER_PROJECT};
 use crate::{
-    Deploy, Event, NodeId, Outcome, Port, PortMode, Project, ProjectName, Refusal, Remove, Scale,
-    Service, ServiceId, ServiceName, ServiceSpec, State, Volume, VolumeKey, VolumeName,
+    Autoscaling, Deploy, Event, NodeId, Outcome, Port, PortMode, Project, ProjectName, Refusal,
+    Remove, Scale, Service, ServiceId, ServiceName, ServiceSpec, State, Volume, VolumeKey,
+    VolumeName,
 };
 use imbl::{OrdMap, OrdSet};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,9 +25,10 @@ impl State {
         dependencies::check(&deploy.spec.services)?;
         self.check_contents(deploy)?;
         let joined = self.resolve_external_networks(deploy)?;
-        let counts = shared_containers::counts(&deploy.spec.services, |service| {
+        let mut counts = shared_containers::counts(&deploy.spec.services, |service| {
             self.service(name, service).filter(|s| !s.is_global()).map(|s| s.scale)
         })?;
+        self.keep_autoscaled_sizes(deploy, &mut counts)?;
         self.check_privileges(now, deploy)?;
         let mut project = self.projects.get(name).cloned().unwrap_or_else(|| Project {
             name: name.clone(),
@@ -128,6 +130,7 @@ impl State {
                 rollout: None,
                 specs: OrdMap::unit(1, Arc::clone(spec)),
                 scale: requested.unwrap_or(1),
+                autoscaling: Autoscaling::default(),
                 virtual_address: self.free_virtual_address(),
                 removing: false,
                 one_off: false,
@@ -149,6 +152,9 @@ impl State {
         let from = service.scale;
         service.scale = requested.unwrap_or(from);
         let to = service.scale;
+        if spec.autoscale.is_none() || from != to {
+            service.autoscaling = Autoscaling::default();
+        }
         if from != to {
             let (project, service) = (project.name.clone(), name.clone());
             self.record_event(now, Event::ServiceScaled { project, service, from, to });
@@ -183,7 +189,8 @@ impl State {
             }
             let writes = service.spec().writable_volumes().next();
             let several_requested =
-                service.spec().mode.requested_replicas().is_some_and(|count| count > 1);
+                service.spec().mode.requested_replicas().is_some_and(|count| count > 1)
+                    || service.spec().autoscale.is_some_and(|policy| policy.max > 1);
             let more = service.scale < 2 && *count > 1 && !several_requested;
             if let Some(volume) = writes.filter(|_| more) {
                 let (service, volume) = (name.clone(), volume.clone());
@@ -193,6 +200,8 @@ impl State {
         }
         let mut scaled = Vec::new();
         for (id, service, from, to) in changes {
+            let fixed = self.services[&id].spec().autoscale.is_some();
+            self.services[&id].autoscaling = Autoscaling { fixed, last_resize: None };
             if from == to {
                 continue;
             }

@@ -237,6 +237,13 @@ pub enum Event {
         /// The reason, for display; may be empty.
         reason: String,
     },
+    /// The autoscaler changed the number of replicas.
+    ServiceAutoscaled {
+        /// The service, such as `shop/web`.
+        service: String,
+        /// The change.
+        resize: crate::LastResize,
+    },
     /// A volume was created, adopted, released or removed.
     VolumeChanged {
         /// The volume.
@@ -347,6 +354,7 @@ impl fmt::Display for Event {
                 rollout(f, service, *phase, *is_rollback, *release)?;
                 if reason.is_empty() { Ok(()) } else { write!(f, ": {reason}") }
             }
+            Self::ServiceAutoscaled { service, resize } => write!(f, "{service} {resize}"),
             Self::VolumeChanged { volume, node, change } => {
                 write!(f, "volume {volume} {change} {node}")
             }

@@ -1,10 +1,12 @@
 //! Commands, the only inputs that change the state, and their outcomes.
 
+mod autoscale;
 mod event;
 mod one_off;
 mod refusal;
 mod volume;
 
+pub use autoscale::*;
 pub use event::*;
 pub use one_off::*;
 pub use refusal::*;
@@ -53,6 +55,10 @@ pub enum Command {
     SetReadiness(Vec<ReadinessUpdate>),
     /// The planner's changes.
     Plan(Vec<Change>),
+    /// The leader's autoscaler changes the size of services.
+    Autoscale(Vec<Resize>),
+    /// A user hands the size of services back to the autoscaler.
+    ResumeAutoscaling(ResumeAutoscaling),
     /// A user deploys a project.
     Deploy(Deploy),
     /// A user sets the replica counts of services.

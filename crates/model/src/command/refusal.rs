@@ -256,6 +256,16 @@ pub enum Refusal {
         /// The volumes.
         volumes: Vec<VolumeKey>,
     },
+    /// The service has no autoscaling policy.
+    #[error(
+        "service {0} does not scale automatically; add `x-cluster.scale` to it in the Compose file"
+    )]
+    NotAutoscaled(ServiceName),
+    /// Two services that must have the same number of replicas both have an autoscaling policy.
+    #[error(
+        "services {0} and {1} share containers and scale together; keep `x-cluster.scale` in one of them"
+    )]
+    SeveralAutoscalePolicies(ServiceName, ServiceName),
     /// Several replicas would write to one volume, and the Compose file does not ask for more than one
     /// replica.
     #[error(

@@ -1,5 +1,6 @@
 //! Specs: the desired state of projects and services, as users deploy them. The cluster never edits a spec.
 
+mod autoscale;
 mod calendar;
 mod container;
 mod engine_options;
@@ -11,6 +12,7 @@ mod schedule;
 mod scheduling;
 pub mod template;
 
+pub use autoscale::*;
 pub use calendar::*;
 pub use container::*;
 pub use engine_options::*;
@@ -70,6 +72,9 @@ pub struct ServiceSpec {
     pub container: ContainerSpec,
     /// Replicated, global or a job, with the number of replicas.
     pub mode: ServiceMode,
+    /// Set if the number of replicas follows the load.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub autoscale: Option<AutoscalePolicy>,
     /// Resources reserved and allowed per replica.
     pub resources: Resources,
     /// Constraints on the nodes.

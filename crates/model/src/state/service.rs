@@ -74,6 +74,9 @@ pub struct Service {
     pub specs: OrdMap<u64, Arc<ServiceSpec>>,
     /// Requested replicas; for a job, required completions; unused for a global service.
     pub scale: u32,
+    /// Who decides `scale`, if the spec has an autoscaling policy.
+    #[serde(default, skip_serializing_if = "Autoscaling::is_default")]
+    pub autoscaling: Autoscaling,
     /// Its address on the mesh, shared by all replicas; `None` without a mesh.
     #[serde(default)]
     #[serde(rename = "address")]
@@ -107,6 +110,11 @@ impl Service {
         self.specs.get(&generation).unwrap_or_else(|| self.spec())
     }
 
+    /// The policy that decides its size now; `None` if a user does.
+    pub fn active_autoscale_policy(&self) -> Option<&crate::AutoscalePolicy> {
+        self.spec().autoscale.as_ref().filter(|_| !self.autoscaling.fixed && !self.removing)
+    }
+
     /// Whether it runs one replica on each node.
     pub fn is_global(&self) -> bool {
         self.spec().mode.is_global()
@@ -115,6 +123,38 @@ impl Service {
     /// Display name: `project/service`.
     pub fn full_name(&self) -> String {
         format!("{}/{}", self.project, self.name)
+    }
+}
+
+/// State of a service's autoscaling.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Autoscaling {
+    /// A user has fixed the number of replicas.
+    pub fixed: bool,
+    /// The autoscaler's change that led to the current size.
+    pub last_resize: Option<LastResize>,
+}
+
+impl Autoscaling {
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// A change by the autoscaler, for display.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastResize {
+    /// Replicas before.
+    pub from: u32,
+    /// Replicas after.
+    pub to: u32,
+    /// The figure that caused it.
+    pub reason: String,
+}
+
+impl std::fmt::Display for LastResize {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} → {}: {}", self.from, self.to, self.reason)
     }
 }
 

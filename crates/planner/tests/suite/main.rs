@@ -2,6 +2,7 @@
 //! with agents that obey every plan. `plan_properties` and `rollout_properties` are property tests.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on ends")]
 
+mod autoscale;
 mod colocation;
 mod dependencies;
 mod jobs;

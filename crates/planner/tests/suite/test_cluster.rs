@@ -41,6 +41,7 @@ pub(crate) fn spec(replicas: u32) -> ServiceSpec {
         rollback: UpdatePolicy::default(),
         ports: Vec::new(),
         networks: Vec::new(),
+        autoscale: None,
         referenced_services: Vec::new(),
         depends_on: Vec::new(),
         shares_with: Vec::new(),
