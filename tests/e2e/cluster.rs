@@ -102,6 +102,7 @@ pub(crate) fn ensure(condition: bool, reason: impl FnOnce() -> String) -> TestRe
 /// Options of a lab with a name of its own, so that a user's lab may run at the same time.
 ///
 /// `E2E_LAB=1` to `9` selects other names and subnets, so that several checkouts can run their tests at once.
+/// `E2E_ENGINE` and `E2E_CONTAINERD_STORE=1` select the Docker Engine and its image store.
 pub(crate) fn options(name: &str, third: u8, hosts: u8) -> Options {
     let number = std::env::var("E2E_LAB").ok().and_then(|text| text.parse::<u8>().ok());
     let (name, third) = match number {
@@ -113,6 +114,8 @@ pub(crate) fn options(name: &str, third: u8, hosts: u8) -> Options {
         root: format!("/var/lib/cluster-lab-{name}").into(),
         name,
         subnet: format!("172.30.{third}"),
+        engine: std::env::var("E2E_ENGINE").ok(),
+        containerd_store: std::env::var("E2E_CONTAINERD_STORE").is_ok_and(|value| value == "1"),
         ..Options::default()
     }
 }

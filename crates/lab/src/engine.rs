@@ -1,15 +1,16 @@
 //! Starts, stops and probes a host's Docker Engine.
 
-use crate::{Host, LabError, clock, http, process};
+use crate::{Host, LabError, Options, clock, engine_programs, host, http, process};
 use rustix::process::Signal;
-use std::{os::unix::net::UnixStream, time::Duration};
+use std::{fs, os::unix::net::UnixStream, time::Duration};
 
 const START_TIMEOUT: Duration = Duration::from_secs(180);
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const CONTAINERD_STORE_CONFIG: &str = r#"{"features": {"containerd-snapshotter": true}}"#;
 
 /// Starts the engine. Returns before it answers.
-pub(crate) fn start(host: &Host, live_restore: bool) -> Result<(), LabError> {
+pub(crate) fn start(host: &Host, options: &Options) -> Result<(), LabError> {
     let mut args: Vec<String> = vec![
         "dockerd".into(),
         format!("--data-root={}", host.engine_dir().display()),
@@ -19,10 +20,20 @@ pub(crate) fn start(host: &Host, live_restore: bool) -> Result<(), LabError> {
         format!("--cgroup-parent=/{}", host.namespace),
         "--exec-opt=native.cgroupdriver=cgroupfs".into(),
     ];
-    if live_restore {
+    if options.live_restore {
         args.push("--live-restore".into());
     }
-    host.spawn(&host.engine_log(), &[], &args)
+    let config = host.engine_config_file();
+    // A test may have edited the file.
+    if options.containerd_store && !config.exists() {
+        fs::write(&config, CONTAINERD_STORE_CONFIG).map_err(LabError::io("write", &config))?;
+    }
+    if config.exists() {
+        args.push(format!("--config-file={}", config.display()));
+    }
+    let programs = options.engine.as_deref().map(engine_programs).transpose()?;
+    let path = programs.map(|folder| ("PATH", format!("{}:{}", folder.display(), host::PATH)));
+    host.spawn(&host.engine_log(), path.as_slice(), &args)
 }
 
 /// Waits until the engine answers on its socket.

@@ -1,5 +1,6 @@
 //! The crate's error type. Each variant names the thing that failed, and its message says what to do next.
 
+use crate::options::command_line_for;
 use std::{io, path::PathBuf, time::Duration};
 
 /// Why an operation of the lab failed.
@@ -54,13 +55,13 @@ pub enum LabError {
         source: io::Error,
     },
     /// There is no lab in this folder.
-    #[error("no lab is running at {root}: start one with `cluster-lab up`", root = .root.display())]
+    #[error("no lab is running at {root}: start one with `{command} up`", root = .root.display(), command = command_line_for(.root))]
     NotUp {
         /// The lab's folder.
         root: PathBuf,
     },
     /// There already is a lab in this folder.
-    #[error("a lab of {hosts} hosts is already running at {root}: remove it with `cluster-lab down`", root = .root.display())]
+    #[error("a lab of {hosts} hosts is already running at {root}: remove it with `{command} down`", root = .root.display(), command = command_line_for(.root))]
     AlreadyUp {
         /// Its number of hosts.
         hosts: u8,

@@ -260,7 +260,7 @@ impl Lab {
     pub fn start_engine(&self, host: u8) -> Result<(), LabError> {
         let host = self.host(host)?;
         if engine::pid(host).is_none() {
-            engine::start(host, self.options().live_restore)?;
+            engine::start(host, self.options())?;
         }
         engine::wait_until_ready(host)
     }

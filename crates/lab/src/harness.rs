@@ -15,6 +15,11 @@ use std::{
 /// The result of a test. A panic also counts as a failure.
 pub type TestResult<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
+/// The error of a test that cannot run on this machine. The test is reported as ignored, with this reason.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Skipped(pub String);
+
 /// What a test needs beyond the standard runner's conditions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Requirement {
@@ -136,7 +141,7 @@ impl Totals {
             return print_line(output, &format!("ignored, {condition}"));
         }
         let result = match prepared {
-            Err(error) if trial.requirement == Requirement::Lab => Err(error_chain(error)),
+            Err(error) if trial.requirement == Requirement::Lab => Err(error_chain(error).into()),
             _ => run_catching_panics(trial.run),
         };
         match result {
@@ -144,8 +149,13 @@ impl Totals {
                 self.passed += 1;
                 print_line(output, "ok");
             }
-            Err(reason) => {
+            Err(reason) if reason.is::<Skipped>() => {
+                self.ignored += 1;
+                print_line(output, &format!("ignored, SKIPPED: {reason}"));
+            }
+            Err(error) => {
                 print_line(output, "FAILED");
+                let reason = error_chain(error.as_ref());
                 self.failed.push(format!("---- {name} ----\n{reason}\n"));
             }
         }
@@ -172,14 +182,13 @@ impl Totals {
     }
 }
 
-fn run_catching_panics(run: Box<dyn FnOnce() -> TestResult>) -> Result<(), String> {
+fn run_catching_panics(run: Box<dyn FnOnce() -> TestResult>) -> TestResult {
     match panic::catch_unwind(AssertUnwindSafe(run)) {
-        Ok(Ok(())) => Ok(()),
-        Ok(Err(error)) => Err(error_chain(error.as_ref())),
+        Ok(result) => result,
         Err(panic) => {
             let text = panic.downcast_ref::<String>().cloned();
             let text = text.or_else(|| panic.downcast_ref::<&str>().map(|&text| text.to_owned()));
-            Err(format!("panicked: {}", text.unwrap_or_default()))
+            Err(format!("panicked: {}", text.unwrap_or_default()).into())
         }
     }
 }
@@ -261,6 +270,17 @@ mod tests {
         assert!(text.contains("test takes_long ... ignored, takes minutes"), "{text}");
         let (text, good) = output(&["--include-ignored", "takes_long"]);
         assert!(!good && text.contains("---- takes_long ----\nat last"), "{text}");
+    }
+
+    #[test]
+    fn a_skipped_test_is_ignored_with_its_reason() {
+        let trial = Trial::plain("skips", || Err(Skipped("no engine".to_owned()).into()));
+        let mut output = Vec::new();
+        let code = run_selected(vec![trial], &Arguments::default(), false, &mut output);
+        let text = String::from_utf8(output).unwrap();
+        assert!(text.contains("test skips ... ignored, SKIPPED: no engine"), "{text}");
+        assert!(text.contains("0 passed; 0 failed; 1 ignored"), "{text}");
+        assert_eq!(code, ExitCode::SUCCESS);
     }
 
     #[test]

@@ -28,6 +28,9 @@ mount --bind "$2" "$target"
 exec env --ignore-signal=CHLD sleep infinity
 "#;
 
+/// The search path of programs on a host.
+pub(crate) const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
 /// Starts a program in the background and appends its output to a file.
 const SPAWN_SCRIPT: &str = r#"log=$1; shift; setsid "$@" >>"$log" 2>&1 </dev/null &"#;
 
@@ -77,6 +80,12 @@ impl Host {
     /// The engine's data folder, with images and containers.
     pub fn engine_dir(&self) -> PathBuf {
         self.dir.join("engine")
+    }
+
+    /// The engine's configuration. If this file exists when the engine starts, it replaces
+    /// `/etc/docker/daemon.json`.
+    pub fn engine_config_file(&self) -> PathBuf {
+        self.dir.join("daemon.json")
     }
 
     /// The engine's log.
@@ -169,7 +178,7 @@ impl Host {
         let mut command = Command::new("nsenter");
         command.args(["-t", &first.to_string(), "-m", "-u", "-p", "-n", "--", program]);
         command.env_clear().env("HOME", "/root");
-        command.env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
+        command.env("PATH", PATH);
         Ok(command)
     }
 

@@ -1,8 +1,8 @@
 //! The lab itself: create, attach to, inspect and remove it. Faults are in `faults.rs`.
 
 use crate::{
-    CommandOutput, Host, ImageFile, LabError, Options, cleanup, clock, daemon, engine, faults,
-    packages, run,
+    CommandOutput, Host, ImageFile, LabError, Options, cleanup, clock, daemon, engine,
+    engine_programs, faults, packages, run,
 };
 use serde::{Deserialize, Serialize};
 use std::{
@@ -60,6 +60,7 @@ impl Lab {
         if let Ok(lab) = Self::attach(&options.root) {
             return Err(LabError::AlreadyUp { hosts: lab.options.hosts, root: options.root });
         }
+        options.engine.as_deref().map(engine_programs).transpose()?;
         cleanup::remove_all(&options)?;
         let hosts = (1..=options.hosts).map(|n| Host::new(&options, n)).collect();
         let lab = Self { options, hosts };
@@ -251,8 +252,9 @@ impl Lab {
         cleanup::make_bridge(&self.options)?;
         let each = |host: &Host| {
             host.power_on()?;
-            engine::start(host, self.options.live_restore)?;
+            engine::start(host, &self.options)?;
             engine::wait_until_ready(host)?;
+            self.check_image_store(host.number)?;
             if self.options.binaries.is_some() { self.start_daemon(host.number) } else { Ok(()) }
         };
         thread::scope(|scope| {
@@ -260,6 +262,20 @@ impl Lab {
                 self.hosts.iter().map(|host| scope.spawn(move || each(host))).collect();
             work.into_iter().try_for_each(|one| one.join().expect("starting a host does not panic"))
         })
+    }
+
+    /// Engines before version 24 ignore the setting for the containerd image store.
+    fn check_image_store(&self, host: u8) -> Result<(), LabError> {
+        let query = ["info", "--format", "{{.DriverStatus}}"];
+        if !self.options.containerd_store
+            || self.docker(host, &query)?.ok()?.stdout.contains("io.containerd.snapshotter")
+        {
+            return Ok(());
+        }
+        Err(LabError::InvalidOption(
+            "this Docker Engine has no containerd image store: choose a newer one, as in `--engine sid`"
+                .to_owned(),
+        ))
     }
 
     fn save(&self, complete: bool) -> Result<(), LabError> {

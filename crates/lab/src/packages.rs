@@ -133,7 +133,7 @@ pub(crate) fn find_program(program: &str) -> Option<PathBuf> {
     folders.map(|folder| folder.join(program)).find(|path| path.is_file())
 }
 
-fn apt_install(packages: &[String], output: &mut dyn Write) -> Result<(), LabError> {
+pub(crate) fn apt_install(packages: &[String], output: &mut dyn Write) -> Result<(), LabError> {
     let _ = writeln!(output, "installing Debian packages: {}", packages.join(" "));
     let install = || {
         let mut command = Command::new("apt-get");

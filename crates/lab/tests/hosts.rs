@@ -14,6 +14,7 @@ const SECOND: Duration = Duration::from_secs(1);
 fn main() -> ExitCode {
     run(vec![
         Trial::plain("invalid_options_are_rejected", invalid_options),
+        Trial::plain("the_help_states_the_rule_for_names", help_of_name),
         Trial::lab("hosts_reach_each_other_unless_disconnected", reachability),
         Trial::lab("a_built_image_runs_on_every_engine", image_runs),
         Trial::lab("engines_recover_from_faults", engine_faults),
@@ -53,6 +54,13 @@ fn invalid_options() -> TestResult {
     for options in bad {
         assert!(matches!(options.check(), Err(LabError::InvalidOption(_))), "{options:?}");
     }
+    Ok(())
+}
+
+fn help_of_name() -> TestResult {
+    let help = std::process::Command::new(env!("CARGO_BIN_EXE_cluster-lab")).arg("-h").output()?;
+    let words = String::from_utf8(help.stdout)?.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(words.contains("`clab` and up to four lower-case letters or digits"), "{words}");
     Ok(())
 }
 

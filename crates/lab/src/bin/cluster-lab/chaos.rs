@@ -31,7 +31,7 @@ pub(crate) fn run(options: Options, args: ChaosArgs) -> anyhow::Result<()> {
         let root = up.options().root.clone();
         return Err(lab::LabError::AlreadyUp { hosts: up.options().hosts, root }.into());
     }
-    output::announce_lab();
+    output::announce_lab(&options);
     let length = Duration::from_secs(60) * args.minutes;
     let plan = chaos::Plan {
         seed: args.seed,

@@ -32,7 +32,7 @@ pub(crate) fn run(options: Options) -> anyhow::Result<()> {
     }
     lab::install_packages(&mut std::io::stdout())?;
     let binaries = Some(Binaries::find_or_build()?.folder().to_owned());
-    output::announce_lab();
+    output::announce_lab(&options);
     let started = lab::now();
     let lab = Lab::up(Options { hosts: 3, binaries, ..options })?.guard();
     fs::write(marker, "")?;

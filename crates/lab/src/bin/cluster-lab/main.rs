@@ -29,7 +29,7 @@ struct LabArgs {
     /// Folder of the lab; `down` removes it
     #[arg(long, global = true, default_value = "/var/lib/cluster-lab")]
     root: PathBuf,
-    /// Prefix of namespaces, links and control groups
+    /// Prefix of namespaces, links and control groups: `clab` and up to four lower-case letters or digits
     #[arg(long, global = true, default_value = "clab")]
     name: String,
     /// First three octets of the lab's network
@@ -50,6 +50,13 @@ enum Command {
         /// Start Docker Engines, but no clusterd
         #[arg(long, conflicts_with = "form")]
         engines_only: bool,
+        /// Use another Docker Engine: the absolute path of a folder with its programs, or a Debian suite to
+        /// download it from, such as sid
+        #[arg(long, value_name = "FOLDER|SUITE")]
+        engine: Option<String>,
+        /// Keep images in containerd, as new installations of Docker Engine 29 do
+        #[arg(long)]
+        containerd_store: bool,
     },
     /// Show the state of each host
     Status,
@@ -160,8 +167,8 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     let options = Options { root, name, subnet, ..Options::default() };
     let lab = || Lab::attach(&options.root);
     match cli.command {
-        Command::Up { hosts, form, engines_only } => {
-            let options = Options { hosts, ..options };
+        Command::Up { hosts, form, engines_only, engine, containerd_store } => {
+            let options = Options { hosts, engine, containerd_store, ..options };
             up(options, form, engines_only)?;
         }
         Command::Status => output::print_status(&lab()?)?,

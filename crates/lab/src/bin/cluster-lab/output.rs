@@ -1,7 +1,7 @@
 //! Prints everything that `cluster-lab` prints.
 
 use crate::app::App;
-use lab::Lab;
+use lab::{Lab, Options, shell_word};
 use std::io::{self, Write};
 
 /// Prints a line to standard output. A closed pipe must not stop the current operation.
@@ -10,11 +10,11 @@ pub(crate) fn print(text: &str) {
 }
 
 /// Announces the lab, and how to remove it after an interruption.
-pub(crate) fn announce_lab() {
+pub(crate) fn announce_lab(options: &Options) {
     let own = std::env::current_exe().unwrap_or_else(|_| "cluster-lab".into());
     print(&format!(
         "starting three hosts on this machine; after an interruption, remove them with `{} down`",
-        own.display()
+        options.command_line().replacen("cluster-lab", &shell_word(&own), 1)
     ));
 }
 
@@ -54,32 +54,35 @@ pub(crate) fn print_next_steps(
 ) -> anyhow::Result<()> {
     print_status(lab)?;
     let (first, second) = (lab.host(1)?, lab.host(lab.options().hosts)?);
+    let own = lab.options().command_line();
     print("");
     if engines_only {
-        print("Engines:         cluster-lab docker 1 ps");
+        print(&format!("Engines:         {own} docker 1 ps"));
+        print(&format!("Remove the lab:  {own} down"));
         return Ok(());
     }
     print("clusterctl against host 1, 2, ...:");
     for number in lab.host_numbers() {
         let command = lab.clusterctl_command(number)?;
-        let args: Vec<_> = command.get_args().map(|arg| arg.to_string_lossy()).collect();
-        print(&format!("  {} {}", command.get_program().display(), args.join(" ")));
+        let words = std::iter::once(command.get_program()).chain(command.get_args());
+        let words: Vec<_> = words.map(|word| shell_word(word.as_ref())).collect();
+        print(&format!("  {}", words.join(" ")));
     }
-    print("or, in short:    cluster-lab ctl 1 ...");
+    print(&format!("or, in short:    {own} ctl 1 ..."));
     print("");
     if !has_cluster {
-        print(&format!("Create cluster:  cluster-lab ctl 1 init --advertise {}", first.address));
-        print("Get join token:  cluster-lab ctl 1 token manager");
+        print(&format!("Create cluster:  {own} ctl 1 init --advertise {}", first.address));
+        print(&format!("Get join token:  {own} ctl 1 token manager"));
         print(&format!(
-            "Join a host:     cluster-lab ctl {} join --token TOKEN {} --advertise {}",
+            "Join a host:     {own} ctl {} join --token TOKEN {} --advertise {}",
             second.number,
             first.control_address(),
             second.address
         ));
     }
-    print(&format!("Deploy:          cluster-lab ctl 1 deploy -f {}", app.compose.display()));
+    print(&format!("Deploy:          {own} ctl 1 deploy -f {}", shell_word(&app.compose)));
     print(&format!("Send request:    curl http://{}:8080/", first.address));
-    print("Inject faults:   cluster-lab cut 1 | kill 2 | pause 3 | cut-link 1 2 | heal");
-    print("Remove the lab:  cluster-lab down");
+    print(&format!("Inject faults:   {own} cut 1 | kill 2 | pause 3 | cut-link 1 2 | heal"));
+    print(&format!("Remove the lab:  {own} down"));
     Ok(())
 }
