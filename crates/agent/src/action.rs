@@ -3,8 +3,8 @@
 
 use crate::{ContainerId, HookStage};
 use model::{
-    ClusterId, ContentId, Hook, MountOptions, Port, ProjectName, RegistryLogin, ServiceSpec,
-    SharedResource, Subnet, TaskId, VolumeKey, VolumeName, VolumeSpec,
+    ClusterId, ContentId, Hook, Logging, MountOptions, Port, ProjectName, RegistryLogin,
+    ServiceSpec, SharedResource, Subnet, TaskId, VolumeKey, VolumeName, VolumeSpec,
 };
 use std::collections::BTreeMap;
 use std::fmt;
@@ -276,13 +276,23 @@ pub struct ContainerConfig {
     pub ports: Vec<Port>,
     /// Grace period for stopping the container.
     pub stop_grace_period: Duration,
-    /// Log driver.
-    pub log_driver: String,
-    /// Options of the log driver.
-    pub log_options: BTreeMap<String, String>,
+    /// Where the container's output goes.
+    pub logging: ContainerLogging,
     /// The service spec. Settings that the engine takes unchanged are read from here, such as the command,
     /// the user, the health check and the resource limits.
     pub spec: Arc<ServiceSpec>,
+}
+
+/// The log driver of a container.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ContainerLogging {
+    /// As set in the Compose file.
+    Configured(Logging),
+    /// The default driver of the node's engine, with the engine's options.
+    EngineDefault {
+        /// Options that take precedence if that driver is `json-file`.
+        json_file_options: BTreeMap<String, String>,
+    },
 }
 
 impl fmt::Debug for ContainerConfig {

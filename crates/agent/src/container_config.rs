@@ -1,8 +1,8 @@
 //! Turns an assignment into the configuration of its container: names, labels, mounts and defaults.
 
 use crate::{
-    ContainerConfig, ContainerMount, ContainerMountSource, ContainerNetwork, ContentDirectories,
-    ContentFile, MeshEndpoint, WorkingCopyMount, template,
+    ContainerConfig, ContainerLogging, ContainerMount, ContainerMountSource, ContainerNetwork,
+    ContentDirectories, ContentFile, MeshEndpoint, WorkingCopyMount, template,
 };
 use model::{
     Assignment, ClusterId, ContentKind, Mount, MountSource, ProjectName, ServiceSpec, VolumeName,
@@ -52,7 +52,6 @@ pub fn container_config(
     let spec = &assignment.spec;
     let container = &spec.container;
     let replica = format!("{}.{}", assignment.service, assignment.slot);
-    let (log_driver, log_options) = logging(spec);
     ContainerConfig {
         task: assignment.task,
         pre_start_step: None,
@@ -75,8 +74,7 @@ pub fn container_config(
         files: files(assignment, folders),
         ports: spec.host_ports().copied().collect(),
         stop_grace_period: container.stop_grace_period.unwrap_or(DEFAULT_GRACE),
-        log_driver,
-        log_options,
+        logging: logging(spec),
         spec: Arc::clone(spec),
     }
 }
@@ -164,16 +162,15 @@ fn digest(spec: &ServiceSpec) -> String {
     })
 }
 
-/// Unlimited logs fill disks, so the default is 3 files of 10 MB.
-fn logging(spec: &ServiceSpec) -> (String, BTreeMap<String, String>) {
+/// The driver `json-file` has no limit of its own and fills disks, so its default is 3 files of 10 MB.
+fn logging(spec: &ServiceSpec) -> ContainerLogging {
     match &spec.container.logging {
-        Some(logging) => (logging.driver.clone(), logging.options.clone()),
-        None => (
-            "json-file".to_owned(),
-            [("max-size", "10m"), ("max-file", "3")]
+        Some(logging) => ContainerLogging::Configured(logging.clone()),
+        None => ContainerLogging::EngineDefault {
+            json_file_options: [("max-size", "10m"), ("max-file", "3")]
                 .map(|(k, v)| (k.to_owned(), v.to_owned()))
                 .into(),
-        ),
+        },
     }
 }
 

@@ -30,8 +30,9 @@ mod task;
 mod template;
 
 pub use action::{
-    Action, ActionKind, ActionTarget, ContainerConfig, ContainerMount, ContainerMountSource,
-    ContainerNetwork, ContainerShare, ContentFile, MeshEndpoint, WorkingCopyMount,
+    Action, ActionKind, ActionTarget, ContainerConfig, ContainerLogging, ContainerMount,
+    ContainerMountSource, ContainerNetwork, ContainerShare, ContentFile, MeshEndpoint,
+    WorkingCopyMount,
 };
 pub use agent::Agent;
 pub use container::{Container, ContainerId, ContainerState, Health};

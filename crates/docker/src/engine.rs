@@ -3,7 +3,7 @@
 
 use crate::error::{EngineError, with_timeout};
 use crate::registry_login::with_url_safe_login;
-use agent::label;
+use agent::{ContainerId, label};
 use bollard::{API_DEFAULT_VERSION, Docker};
 use model::ClusterId;
 use std::collections::BTreeMap;
@@ -35,6 +35,10 @@ struct Shared {
     /// Held while a network is looked up and created: the engine allows two networks with the same name.
     networks: Mutex<()>,
     info: Mutex<crate::EngineInfo>,
+    /// The engine's default log driver. Unknown after an interruption, because its configuration may have changed.
+    default_log_driver: Mutex<Option<String>>,
+    /// When each container last started, according to its last successful inspection.
+    start_times: Mutex<BTreeMap<ContainerId, u64>>,
 }
 
 impl Engine {
@@ -48,6 +52,8 @@ impl Engine {
                 client: Mutex::new(None),
                 networks: Mutex::new(()),
                 info: Mutex::default(),
+                default_log_driver: Mutex::default(),
+                start_times: Mutex::default(),
             }),
         }
     }
@@ -93,6 +99,18 @@ impl Engine {
 
     pub(crate) async fn lock_info(&self) -> tokio::sync::MutexGuard<'_, crate::EngineInfo> {
         self.shared.info.lock().await
+    }
+
+    pub(crate) async fn lock_default_log_driver(
+        &self,
+    ) -> tokio::sync::MutexGuard<'_, Option<String>> {
+        self.shared.default_log_driver.lock().await
+    }
+
+    pub(crate) async fn lock_start_times(
+        &self,
+    ) -> tokio::sync::MutexGuard<'_, BTreeMap<ContainerId, u64>> {
+        self.shared.start_times.lock().await
     }
 
     /// Returns the filter for objects with this cluster's label.

@@ -42,6 +42,7 @@ impl Engine {
             while !sender.is_closed() {
                 // The receiver gets one event for an interruption, not one for each attempt to reconnect.
                 let _ = engine.follow_events(&sender).await;
+                *engine.lock_default_log_driver().await = None;
                 if sender.send(ContainerEvent::ResyncNeeded).await.is_err() {
                     return;
                 }

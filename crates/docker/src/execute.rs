@@ -120,6 +120,9 @@ impl Engine {
     async fn create_container(&self, create: &ContainerConfig) -> Result<String, EngineError> {
         let options = CreateContainerOptionsBuilder::default().name(&create.name).build();
         let mut create_request = create_request(create, &host_search_domains().await);
+        create_request.image = Some(self.local_name(&create.image).await?.to_owned());
+        create_request.host_config.get_or_insert_default().log_config =
+            self.log_config(&create.logging).await?;
         // The engine rejects a CPU limit above the host's number of CPUs, so reduce it to that number.
         let has = self.lock_info().await.milli_cpus as i64 * 1_000_000;
         let limit = create_request.host_config.as_mut().and_then(|host| host.nano_cpus.as_mut());

@@ -2,8 +2,9 @@
 
 use crate::engine::REQUEST_TIMEOUT;
 use crate::error::with_timeout;
+use crate::image_store::{CONTAINERD_CONFIG, data_directories};
 use crate::{Engine, EngineError};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Available memory is reported in steps of this size, in bytes.
 const MEMORY_STEP: u64 = 64 << 20;
@@ -30,10 +31,10 @@ pub struct EngineInfo {
     pub version: String,
     /// Available memory of the host in bytes, in steps of 64 MiB.
     pub memory_free: u64,
-    /// The engine's disk has less than 1 GiB free, or less than 10 % and 10 GiB.
+    /// A disk with the engine's containers or images has less than 1 GiB free, or less than 10 % and 10 GiB.
     pub disk_pressure: bool,
-    /// The engine's data directory.
-    pub root: String,
+    /// The directories with the engine's containers and images.
+    pub data_directories: Vec<PathBuf>,
 }
 
 impl Engine {
@@ -50,7 +51,7 @@ impl Engine {
         }
         info.ready &= answered;
         info.memory_free = available_memory() / MEMORY_STEP * MEMORY_STEP;
-        info.disk_pressure = disk_pressure(Path::new(&info.root));
+        info.disk_pressure = info.data_directories.iter().any(|dir| disk_pressure(dir));
         info.clone()
     }
 
@@ -58,6 +59,7 @@ impl Engine {
         let client = self.client().await?;
         let info = with_timeout(REQUEST_TIMEOUT, client.info()).await?;
         let version = with_timeout(REQUEST_TIMEOUT, client.version()).await?;
+        let containerd_config = tokio::fs::read_to_string(CONTAINERD_CONFIG).await;
         let positive = |n: Option<i64>| n.and_then(|n| u64::try_from(n).ok()).unwrap_or(0);
         Ok(EngineInfo {
             ready: true,
@@ -66,7 +68,7 @@ impl Engine {
             os: version.os.unwrap_or_default(),
             arch: version.arch.unwrap_or_default(),
             version: version.version.unwrap_or_default(),
-            root: info.docker_root_dir.unwrap_or_default(),
+            data_directories: data_directories(&info, &containerd_config.unwrap_or_default()),
             ..EngineInfo::default()
         })
     }

@@ -5,7 +5,7 @@ use crate::error::with_timeout;
 use crate::registry_login::credentials;
 use crate::{Engine, EngineError};
 use agent::ActionResult;
-use bollard::models::CreateImageInfo;
+use bollard::models::{CreateImageInfo, ImageInspect};
 use bollard::query_parameters::{CreateImageOptionsBuilder, ImportImageOptions};
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
@@ -41,10 +41,27 @@ impl Engine {
         Ok(self.inspect_image(reference).await?.and_then(|image| image.id))
     }
 
-    async fn inspect_image(
-        &self,
-        reference: &str,
-    ) -> Result<Option<bollard::models::ImageInspect>, EngineError> {
+    /// Returns the name under which the engine finds an image.
+    ///
+    /// With the containerd image store, an image's ID is its digest, and `repository@digest` exists only while a tag
+    /// of that repository refers to the image. After a load or a pull has moved the tag, only the ID is left.
+    pub(crate) async fn local_name<'a>(&self, reference: &'a str) -> Result<&'a str, EngineError> {
+        let Some((_, digest)) = reference.split_once('@') else { return Ok(reference) };
+        let has_id_only = self.inspect_by_name(reference).await?.is_none()
+            && self.inspect_by_name(digest).await?.is_some();
+        Ok(if has_id_only { digest } else { reference })
+    }
+
+    async fn inspect_image(&self, reference: &str) -> Result<Option<ImageInspect>, EngineError> {
+        let name = self.local_name(reference).await?;
+        let mut image = self.inspect_by_name(name).await?;
+        if let Some(image) = image.as_mut().filter(|_| name != reference) {
+            image.repo_digests = Some(vec![format!("{}@{name}", split_reference(reference).0)]);
+        }
+        Ok(image)
+    }
+
+    async fn inspect_by_name(&self, reference: &str) -> Result<Option<ImageInspect>, EngineError> {
         match with_timeout(REQUEST_TIMEOUT, self.client().await?.inspect_image(reference)).await {
             Ok(image) => Ok(Some(image)),
             Err(error) if error.is_not_found() => Ok(None),
@@ -159,7 +176,7 @@ impl Engine {
         loop {
             tokio::select! {
                 step = progress.next() => match step {
-                    Some(step) => output.push_str(&step?.stream.unwrap_or_default()),
+                    Some(step) => output.push_str(&step.map_err(load_error)?.stream.unwrap_or_default()),
                     None => return Ok(parse_loaded_names(&output)),
                 },
                 more = received.changed(), if timeout == PROGRESS_TIMEOUT => if more.is_err() { timeout = UNPACK_TIMEOUT },
@@ -173,7 +190,8 @@ impl Engine {
         &self,
         reference: &str,
     ) -> Result<impl Stream<Item = Result<Bytes, EngineError>> + Send + use<>, EngineError> {
-        let (client, reference) = (self.client().await?, reference.to_owned());
+        let (client, reference) =
+            (self.client().await?, self.local_name(reference).await?.to_owned());
         Ok(futures::stream::once(async move { client.export_image(&reference).boxed() })
             .flatten()
             .map(|chunk| chunk.map_err(EngineError::from)))
@@ -191,6 +209,29 @@ const PERMANENT_PULL_ERRORS: [&str; 8] = [
     "no matching manifest",
     "no basic auth credentials",
 ];
+
+/// Messages of engines about data that is no image archive, or only the beginning of one.
+const INVALID_ARCHIVE_ERRORS: [&str; 6] = [
+    "unexpected eof",
+    "unrecognized image format",
+    "invalid tar header",
+    "does not contain a manifest.json",
+    // Older engines name a file that they miss in their temporary folder.
+    "json: no such file or directory",
+    "repositories: no such file or directory",
+];
+
+fn load_error(error: bollard::errors::Error) -> EngineError {
+    match EngineError::from(error) {
+        error @ EngineError::Refused { status, .. }
+            if error.message_contains(&INVALID_ARCHIVE_ERRORS) =>
+        {
+            let message = "not a complete image archive; create one with `docker save IMAGE`";
+            EngineError::Refused { status, message: message.to_owned() }
+        }
+        error => error,
+    }
+}
 
 /// Follows a pull to its end. Some engines report nothing while they unpack.
 async fn wait_for_pull(

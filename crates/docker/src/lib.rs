@@ -14,6 +14,7 @@ mod error;
 mod events;
 mod execute;
 mod host_info;
+mod image_store;
 mod images;
 mod networks;
 mod registry_login;

@@ -104,10 +104,10 @@ fn names_labels_and_defaults() {
     assert_eq!([label(label::SERVICE), label(label::SLOT)], ["web", "2"]);
     assert_eq!(label(label::DIGEST).len(), 16);
     assert_eq!(made.ports, [published(PortMode::Host)], "the ingress binds its own");
-    assert_eq!(
-        (made.log_driver.as_str(), made.log_options["max-size"].as_str()),
-        ("json-file", "10m")
-    );
+    let agent::ContainerLogging::EngineDefault { json_file_options } = &made.logging else {
+        panic!("{:?}", made.logging)
+    };
+    assert_eq!(json_file_options["max-size"], "10m");
     assert_eq!(made.stop_grace_period.as_secs(), 10);
 }
 

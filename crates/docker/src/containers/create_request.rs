@@ -4,9 +4,9 @@ use crate::containers::host_config;
 use crate::containers::name_resolution::resolve_service_names;
 use agent::{ContainerConfig, ContainerMount, ContainerMountSource, ContentFile};
 use bollard::models::{
-    ContainerCreateBody, EndpointIpamConfig, EndpointSettings, HealthConfig, HostConfig,
-    HostConfigLogConfig, Mount, MountBindOptions, MountTmpfsOptions, MountType, MountVolumeOptions,
-    NetworkingConfig, PortBinding, PortMap, RestartPolicy, RestartPolicyNameEnum,
+    ContainerCreateBody, EndpointIpamConfig, EndpointSettings, HealthConfig, HostConfig, Mount,
+    MountBindOptions, MountTmpfsOptions, MountType, MountVolumeOptions, NetworkingConfig,
+    PortBinding, PortMap, RestartPolicy, RestartPolicyNameEnum,
 };
 use model::{ContainerSpec, HealthCheck, MountOptions, Port, Protocol, Resources, SharedResource};
 use std::time::Duration;
@@ -113,10 +113,6 @@ fn host_config(config: &ContainerConfig, host_search: &[String]) -> HostConfig {
         restart_policy: Some(RestartPolicy {
             name: Some(RestartPolicyNameEnum::NO),
             maximum_retry_count: None,
-        }),
-        log_config: Some(HostConfigLogConfig {
-            typ: Some(config.log_driver.clone()),
-            config: Some(config.log_options.clone().into_iter().collect()),
         }),
         nano_cpus: milli_cpus.map(|m| (m * 1_000_000) as i64),
         memory: memory.map(|m| m as i64),
@@ -378,8 +374,7 @@ mod tests {
             }],
             ports: Vec::new(),
             stop_grace_period: Duration::from_secs(10),
-            log_driver: "json-file".into(),
-            log_options: BTreeMap::new(),
+            logging: agent::ContainerLogging::Configured(model::Logging::default()),
             spec: Arc::new(spec),
         };
         create_request(&config, &[])

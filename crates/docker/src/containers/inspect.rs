@@ -40,6 +40,8 @@ impl Engine {
         let found: Result<Vec<Option<Container>>, EngineError> = looked.into_iter().collect();
         let mut containers: Vec<Container> = found?.into_iter().flatten().collect();
         containers.sort_by(|a, b| a.id.cmp(&b.id));
+        let is_listed = |id: &ContainerId| containers.binary_search_by(|c| c.id.cmp(id)).is_ok();
+        self.lock_start_times().await.retain(|id, _| is_listed(id));
         // Fails if the engine does not answer at all.
         let networks = self.projects_with_network().await?;
         Ok(ContainerList { containers, networks })
@@ -66,13 +68,29 @@ impl Engine {
         {
             Ok(found) => {
                 match container_from_inspect(&found).filter(|c| c.cluster == *self.cluster()) {
-                    Some(container) => Ok(Some(self.with_failure_output(container).await)),
+                    Some(container) => {
+                        let (id, started) = (container.id.clone(), container.started);
+                        self.lock_start_times().await.insert(id, started);
+                        Ok(Some(self.with_failure_output(container).await))
+                    }
                     None => Ok(None),
                 }
             }
             Err(error) if error.is_not_found() => Ok(None),
-            Err(error) => Err(error),
+            Err(error @ EngineError::NoResponse(_)) => Err(error),
+            Err(_) => self.find_in_list(container).await,
         }
+    }
+
+    /// Returns a container, by ID or name, that the engine lists but cannot inspect, for example because its
+    /// file system is damaged. The list has no start time. The agent orders its observations by that time, so
+    /// the container keeps the last known one.
+    async fn find_in_list(&self, wanted: &ContainerId) -> Result<Option<Container>, EngineError> {
+        let started = self.lock_start_times().await.get(wanted).copied().unwrap_or(0);
+        let listed = self.list_containers(true).await?;
+        let found =
+            listed.iter().find(|c| c.id.as_ref() == Some(&wanted.0) || has_name(c, &wanted.0));
+        Ok(found.and_then(container_from_summary).map(|found| Container { started, ..found }))
     }
 
     /// Adds the last output of a failed pre-start step. It is empty if the container's log cannot be read.
@@ -101,10 +119,7 @@ impl Engine {
 
     /// Returns whether a container of this cluster with this name is listed.
     pub(crate) async fn is_listed(&self, name: &str) -> bool {
-        let named = |c: &ContainerSummary| {
-            c.names.iter().flatten().any(|n| n.strip_prefix('/').unwrap_or(n) == name)
-        };
-        self.list_containers(true).await.is_ok_and(|all| all.iter().any(named))
+        self.list_containers(true).await.is_ok_and(|all| all.iter().any(|c| has_name(c, name)))
     }
 
     async fn projects_with_network(&self) -> Result<Vec<model::ProjectName>, EngineError> {
@@ -137,6 +152,10 @@ impl Engine {
         let used = memory_in_use(&first.memory_stats?)?;
         Some((ContainerId(id), used.next_multiple_of(MEMORY_STEP)))
     }
+}
+
+fn has_name(container: &ContainerSummary, name: &str) -> bool {
+    container.names.iter().flatten().any(|n| n.strip_prefix('/').unwrap_or(n) == name)
 }
 
 /// Returns the memory usage without file caches that the kernel may drop, as `docker stats` computes it, for

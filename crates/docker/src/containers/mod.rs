@@ -8,6 +8,7 @@ mod health_check;
 pub(crate) mod hooks;
 mod host_config;
 pub(crate) mod inspect;
+mod log_driver;
 pub(crate) mod logs;
 pub(crate) mod name_resolution;
 pub(crate) mod stats;

@@ -289,7 +289,9 @@ async fn resolves_exports_and_loads_images() {
     let Some(engine) = engine("image").await else { return };
     let id = engine.image_id(IMAGE).await.unwrap().expect("it was loaded");
     let found = engine.resolve(IMAGE, PullPolicy::Missing, None).await.unwrap();
-    assert_eq!(found, ResolvedImage::LocalOnly(id.clone()));
+    // The containerd image store derives a digest from the ID.
+    let digest = ResolvedImage::Digest(format!("docker-crate-test@{id}"));
+    assert!(found == ResolvedImage::LocalOnly(id.clone()) || found == digest, "{found:?}");
     let archive: Vec<_> = engine.export(IMAGE).await.unwrap().map(Result::unwrap).collect().await;
     let names = engine.load(futures::stream::iter(archive)).await.unwrap();
     assert_eq!(names, [IMAGE]);
