@@ -3171,6 +3171,9 @@ pub struct DeployRequest {
         ::prost::alloc::string::String,
         ::prost::alloc::vec::Vec<u8>,
     >,
+    /// Images that the client can build. See `DeployReply.missing_images`.
+    #[prost(string, repeated, tag = "130")]
+    pub buildable_images: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bool, tag = "6")]
     pub dry_run: bool,
     /// Content of secrets, configs and bundles that come from files or variables of the client.
@@ -3236,6 +3239,9 @@ pub struct DeployReply {
     /// Warnings for people.
     #[prost(string, repeated, tag = "3")]
     pub remarks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Those of `buildable_images` that are on no node and cannot be pulled. If there are any, nothing was deployed.
+    #[prost(string, repeated, tag = "130")]
+    pub missing_images: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, repeated, tag = "4")]
     pub scaled: ::prost::alloc::vec::Vec<Scaled>,
     /// Services that were created or updated.

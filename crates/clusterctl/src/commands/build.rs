@@ -19,30 +19,53 @@ const TAG_DIGITS: usize = 12;
 
 /// Builds images and copies them to every node. Returns their names by service.
 ///
-/// An image with a name may come from a registry, so it is built only if `build_named` is set. Images are copied even
-/// if they did not change, because a node may have joined since.
+/// Images are copied even if they did not change, because a node may have joined since.
 pub(crate) async fn build_images(
     session: &Session,
     project: &str,
     builds: &[Build],
-    build_named: bool,
 ) -> Result<BTreeMap<String, String>, Failure> {
     let mut built = BTreeMap::new();
     for (index, build) in builds.iter().enumerate() {
-        if !build_named && build.image.is_some() && !build.on_every_deploy {
-            continue;
-        }
         if let Some(image) = build.image.as_ref().filter(|_| is_repeated(build, &builds[..index])) {
             built.insert(build.service.clone(), image.clone());
             continue;
         }
         let service = text::escape(&build.service);
         session.output.info(&format!("Building {service} ..."));
-        let image = build_image(project, build).await?;
+        let previous = PreviousImage::hold(build.image.as_deref()).await;
+        let image = build_image(project, build).await;
+        previous.release().await;
+        let image = image?;
         copy_to_nodes(session, &image, build.image.is_none()).await?;
         built.insert(build.service.clone(), image);
     }
     Ok(built)
+}
+
+/// Keeps the image that a build replaces on this machine, which may be a node that needs it for a rollback.
+///
+/// With the containerd image store, a build deletes the image whose only tag it takes, but `docker image tag` does not.
+struct PreviousImage<'a> {
+    /// The image's name and its temporary name. `None` if there is no such image.
+    names: Option<(&'a str, String)>,
+}
+
+impl<'a> PreviousImage<'a> {
+    async fn hold(image: Option<&'a str>) -> Self {
+        let Some(image) = image else { return Self { names: None } };
+        let temporary = format!("clusterctl-previous:{}", std::process::id());
+        let exists = docker_succeeds(&["image", "tag", "--", image, &temporary]).await;
+        Self { names: exists.then_some((image, temporary)) }
+    }
+
+    /// Leaves the previous image without a name, so that `docker image prune` removes it.
+    async fn release(self) {
+        let Some((image, temporary)) = self.names else { return };
+        if docker_succeeds(&["image", "tag", "--", image, &temporary]).await {
+            docker_succeeds(&["image", "rm", &temporary]).await;
+        }
+    }
 }
 
 /// Returns whether an earlier service builds the same named image in the same way.
@@ -59,6 +82,9 @@ async fn build_image(project: &str, build: &Build) -> Result<String, Failure> {
     child.envs(
         secrets.filter_map(|(index, secret)| Some((secret_variable(index), secret.value()?))),
     );
+    // An attestation contains the time of the build. With the containerd image store it would give an unchanged
+    // image a new id, and every deployment would replace the replicas.
+    child.env("BUILDX_NO_DEFAULT_ATTESTATIONS", "1");
     // Standard output is for the result of this command.
     child.stdout(Stdio::from(io::stderr()));
     let inline = build.dockerfile_inline.as_deref();
@@ -195,6 +221,13 @@ async fn docker_output(args: &[&str]) -> Result<String, Failure> {
         .map_err(|e| unavailable(&e))?;
     check_exit(output.status, &format!("docker {}", args[..2].join(" ")))?;
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Runs `docker` without any output.
+async fn docker_succeeds(args: &[&str]) -> bool {
+    let args: Vec<String> = args.iter().map(ToString::to_string).collect();
+    let output = docker(&args).stdin(Stdio::null()).output().await;
+    output.is_ok_and(|output| output.status.success())
 }
 
 fn docker(args: &[String]) -> Command {

@@ -45,18 +45,16 @@ pub(crate) async fn run(session: &Session, args: Deploy) -> Result<(), Failure> 
         session.output.info(&format!("images to build first: {names}"));
         DeployReply::default()
     } else {
-        let is_due = |build: &Build| args.build || build.on_every_deploy || build.image.is_none();
-        if !args.dry_run && loaded.images_to_build.iter().any(is_due) {
-            let built =
-                build::build_images(session, &project.name, &loaded.images_to_build, args.build)
-                    .await?;
+        // An image with a name may come from a registry.
+        let is_due = |build: &&Build| args.build || build.on_every_deploy || build.image.is_none();
+        let builds: Vec<Build> = loaded.images_to_build.iter().filter(is_due).cloned().collect();
+        if !args.dry_run && !builds.is_empty() {
+            let built = build::build_images(session, &project.name, &builds).await?;
             loaded = load(session, &args, nodes, &granted, built)?;
             // Building may take longer than a stamp is valid.
             project.stamp = session.write_stamp().await?;
         }
-        deploy(session, &args, &loaded, &project, credentials)
-            .await
-            .map_err(|failure| with_build_hint(failure, &loaded.images_to_build))?
+        deploy_building_missing_images(session, &args, &loaded, &mut project, &credentials).await?
     };
     reply.remarks.iter().for_each(|remark| session.output.warn(&text::escape(remark)));
     let lines = if args.dry_run {
@@ -120,7 +118,37 @@ fn would_remove(project: &str, orphans: &[String]) -> Failure {
     )
 }
 
-/// Names `--build` if the cluster lacks an image that the project can build.
+/// Deploys the project. Like Compose, builds the named images that are on no node and cannot be pulled.
+async fn deploy_building_missing_images(
+    session: &Session,
+    args: &Deploy,
+    loaded: &Loaded,
+    project: &mut ProjectState,
+    credentials: &BTreeMap<String, Vec<u8>>,
+) -> Result<DeployReply, Failure> {
+    let builds = &loaded.images_to_build;
+    let buildable: Vec<String> = builds.iter().filter_map(|build| build.image.clone()).collect();
+    let reply = deploy(session, args, loaded, project, credentials, &buildable)
+        .await
+        .map_err(|failure| with_build_hint(failure, builds))?;
+    if reply.missing_images.is_empty() {
+        return Ok(reply);
+    }
+    let names = text::escape(&reply.missing_images.join(", "));
+    session.output.info(&format!("images to build first: {names}"));
+    if args.dry_run {
+        return Ok(reply);
+    }
+    let is_missing =
+        |b: &&Build| b.image.as_ref().is_some_and(|i| reply.missing_images.contains(i));
+    let missing: Vec<Build> = builds.iter().filter(is_missing).cloned().collect();
+    build::build_images(session, &project.name, &missing).await?;
+    project.stamp = session.write_stamp().await?;
+    deploy(session, args, loaded, project, credentials, &[]).await
+}
+
+/// Names `--build` if the cluster lacks an image that the project can build. Managers of version 0.1.0 do not list
+/// missing images.
 fn with_build_hint(failure: Failure, builds: &[Build]) -> Failure {
     let is_missing =
         |image: &String| failure.message.starts_with(&format!("image {image} is on no node"));
@@ -201,7 +229,8 @@ async fn deploy(
     args: &Deploy,
     loaded: &Loaded,
     project: &ProjectState,
-    credentials: BTreeMap<String, Vec<u8>>,
+    credentials: &BTreeMap<String, Vec<u8>>,
+    buildable_images: &[String],
 ) -> Result<DeployReply, Failure> {
     session.output.info("Resolving images");
     retry::write(&session.connection, project.stamp, async |mut client, id| {
@@ -213,6 +242,7 @@ async fn deploy(
             logins: credentials.clone(),
             dry_run: args.dry_run,
             contents: contents(loaded),
+            buildable_images: buildable_images.to_vec(),
         };
         client.deploy(request).await
     })

@@ -7,25 +7,41 @@ use crate::output::table::Table;
 use crate::output::{json, text};
 use api::v1::{LoadImageReply, LoadImageRequest};
 use model::limits::CHUNK_BYTES;
+use std::io::IsTerminal;
 use std::path::Path;
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 /// Capacity of the queue between reading and sending, in chunks.
 const QUEUED_CHUNKS: usize = 4;
+const ARCHIVE_HINT: &str =
+    "pass an image archive, as in `docker save IMAGE | clusterctl image load -`";
 
 pub(crate) async fn run(session: &Session, args: Image) -> Result<(), Failure> {
     let Image::Load { file } = args;
     let (bytes, reply) = if file == Path::new("-") {
-        send_image(session, tokio::io::stdin()).await?
+        if std::io::stdin().is_terminal() {
+            return Err(Failure::error("stdin is a terminal").hint(ARCHIVE_HINT));
+        }
+        send_image(session, require_data(tokio::io::stdin(), Path::new("stdin")).await?).await?
     } else {
         let open = tokio::fs::File::open(&file).await;
-        send_image(session, open.map_err(|e| Failure::file("read", &file, &e))?).await?
+        let open = open.map_err(|e| Failure::file("read", &file, &e))?;
+        send_image(session, require_data(open, &file).await?).await?
     };
     session.output.info(&format!("{} sent to all nodes", text::bytes(bytes)));
     session.output.print_either(|| table(&reply), || json::image_loaded(&reply))?;
     load_failure(&reply).map_or(Ok(()), Err)
+}
+
+/// Fails if the input is empty, as it is after `docker save` has failed in a pipe.
+async fn require_data<R: AsyncRead + Unpin>(from: R, name: &Path) -> Result<BufReader<R>, Failure> {
+    let mut from = BufReader::new(from);
+    if from.fill_buf().await.map_err(|e| Failure::file("read", name, &e))?.is_empty() {
+        return Err(Failure::error(format!("{} is empty", name.display())).hint(ARCHIVE_HINT));
+    }
+    Ok(from)
 }
 
 /// Sends an image to all nodes. Returns its size in bytes and the result of each node.

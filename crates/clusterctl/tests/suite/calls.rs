@@ -246,6 +246,20 @@ fn images_are_sent_completely_and_a_failing_node_fails_the_command() {
 }
 
 #[test]
+fn an_empty_image_archive_is_not_sent() {
+    let fake = FakeDaemon::new();
+    fake.script(|s| s.image_bytes = 1);
+    let sandbox = Sandbox::with(&fake);
+    sandbox.write("empty.tar", "");
+    for (file, message) in [("-", "stdin is empty"), ("empty.tar", "empty.tar is empty")] {
+        let ran = sandbox.run(&format!("image load {file}"));
+        assert!(ran.code == 1 && ran.stderr.contains(message), "{ran:?}");
+        assert!(ran.stderr.contains("docker save IMAGE"), "{ran:?}");
+    }
+    assert_eq!(fake.script(|s| s.image_bytes), 1, "the daemon was not called");
+}
+
+#[test]
 fn commands_for_this_host_need_its_socket() {
     let ran = Sandbox::with(&FakeDaemon::new()).run("--context prod init");
     assert_eq!(ran.code, 2, "{ran:?}");

@@ -50,6 +50,34 @@ fn restricted_keys_are_reported_before_the_deployment() {
 }
 
 #[test]
+fn only_images_that_the_cluster_lacks_are_built() {
+    use std::os::unix::fs::PermissionsExt;
+    let fake = FakeDaemon::new();
+    let sandbox = sandbox(&fake);
+    let file = FILE.replace("    image: ", "    build: .\n    image: ");
+    sandbox.write("docker-compose.yml", &file);
+    sandbox.write("Dockerfile", "FROM scratch\n");
+    let script = "#!/bin/sh\necho \"$BUILDX_NO_DEFAULT_ATTESTATIONS $*\" >>calls\necho archive\n";
+    let docker = sandbox.write("docker", script);
+    std::fs::set_permissions(docker, std::fs::Permissions::from_mode(0o755)).unwrap();
+    fake.script(|s| {
+        s.deploy_reply.missing_images = vec!["api".into()];
+        s.images.nodes = vec![LoadedImage::default()];
+    });
+    let dry_run = sandbox.run("deploy --dry-run");
+    assert!(dry_run.stderr.contains("images to build first: api"), "{dry_run:?}");
+    fake.script(|s| s.deploys.clear());
+    let output = sandbox.command("deploy --detach").env("PATH", sandbox.path("")).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let calls = std::fs::read_to_string(sandbox.path("calls")).unwrap();
+    let builds: Vec<&str> = calls.lines().filter(|call| call.contains(" build ")).collect();
+    assert!(builds.len() == 1 && builds[0].starts_with("1 build --tag api "), "{calls}");
+    let offered =
+        fake.script(|s| s.deploys.iter().map(|d| d.buildable_images.len()).collect::<Vec<_>>());
+    assert_eq!(offered, [2, 0]);
+}
+
+#[test]
 fn a_deployment_waits_until_everything_runs() {
     let fake = FakeDaemon::new();
     let sandbox = sandbox(&fake);

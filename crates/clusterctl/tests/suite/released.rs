@@ -256,6 +256,7 @@ fn daemon() -> FakeDaemon {
             position: 0,
         }];
         s.deploy_reply = DeployReply {
+            missing_images: Vec::new(),
             index: 38,
             generation: 39,
             remarks: texts("a remark"),

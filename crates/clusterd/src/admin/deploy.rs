@@ -41,7 +41,12 @@ pub(crate) async fn deploy(
         return Err(refusal_status(&Refusal::PrivilegesNotGranted { project: spec.name, missing }));
     }
     contents::check_folders_on_nodes(&manager.log.state(), &spec)?;
-    let mut remarks = resolve_images(node, manager, &mut spec, &message.logins).await?;
+    let (mut remarks, missing_images) =
+        resolve_images(node, manager, &mut spec, &message.logins, &message.buildable_images)
+            .await?;
+    if !missing_images.is_empty() {
+        return Ok(v1::DeployReply { missing_images, ..v1::DeployReply::default() });
+    }
     spec.source = compose::canonical(&spec);
     let adoptions = volumes::deploy::check(node, &manager.log.state(), &spec, &mut remarks).await?;
     let mut spec = adapt_to_cluster(manager, spec, &mut remarks)?;
@@ -67,7 +72,14 @@ pub(crate) async fn deploy(
         return Err(Status::internal(format!("unexpected outcome {outcome:?}")));
     };
     let changed = changed.iter().map(ToString::to_string).collect();
-    Ok(v1::DeployReply { index, generation, remarks, scaled: scaled(&counts), changed })
+    Ok(v1::DeployReply {
+        index,
+        generation,
+        remarks,
+        scaled: scaled(&counts),
+        changed,
+        missing_images,
+    })
 }
 
 /// Adapts the project to the cluster's feature level. Adds a remark if its networks cannot be separated.
@@ -96,13 +108,14 @@ fn adapt_to_cluster(
 }
 
 /// Resolves each image once, so that all replicas run the same one. Fails if an image is on no node and cannot be
-/// pulled.
+/// pulled, unless it is `buildable`. Returns remarks, and the images that must be built.
 async fn resolve_images(
     node: &NodeContext,
     manager: &ManagerDriver,
     spec: &mut ProjectSpec,
     logins: &BTreeMap<String, Vec<u8>>,
-) -> Result<Vec<String>, Status> {
+    buildable: &[String],
+) -> Result<(Vec<String>, Vec<String>), Status> {
     let images: BTreeSet<(String, PullPolicy)> = spec
         .services
         .values()
@@ -111,7 +124,7 @@ async fn resolve_images(
         .map(|image| (image.reference.clone(), image.pull))
         .collect();
     let mut found = BTreeMap::new();
-    let mut remarks = Vec::new();
+    let (mut remarks, mut missing) = (Vec::new(), Vec::new());
     let state = manager.log.state();
     let stored_login = |registry: &str| {
         let sealed = state.projects.get(&spec.name)?.logins.get(registry)?;
@@ -141,6 +154,11 @@ async fn resolve_images(
             Err(why) => {
                 // A copy on some nodes may be newer than the running image.
                 let on_no_node = answers.iter().all(|answer| answer.reply.id.is_empty());
+                let may_build = pull != PullPolicy::Always && buildable.contains(&reference);
+                if on_no_node && known.is_none() && may_build {
+                    missing.push(reference);
+                    continue;
+                }
                 let known = known.filter(|_| on_no_node).ok_or(why)?;
                 remarks.push(format!(
                     "cannot resolve {reference} in its registry{}; keeping the running image",
@@ -156,7 +174,7 @@ async fn resolve_images(
         found.insert((reference, pull), resolved);
     }
     set_resolved_images(spec, &found);
-    Ok(remarks)
+    Ok((remarks, missing))
 }
 
 /// Writes the resolved images into the services.
