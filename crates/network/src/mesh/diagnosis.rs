@@ -1,7 +1,7 @@
 //! Diagnosis of the mesh on one node: rules, name server, and the path to each other node. It changes nothing.
 
 use super::ping::{SMALL_PACKET_BYTES, ping};
-use super::{firewall, kernel};
+use super::{firewall, firewalld, kernel};
 use crate::dns::query_gateway;
 use crate::limits::{DIAGNOSIS_PING_TIMEOUT, DIAGNOSIS_SUBNET_PAIRS};
 use crate::view::EdgeView;
@@ -72,8 +72,10 @@ impl CheckResult {
 pub async fn diagnose(view: EdgeView, mesh_error: Option<&str>) -> Vec<CheckResult> {
     let Some(mesh) = view.mesh.map(Arc::new) else { return Vec::new() };
     let node = view.node;
-    let mut results =
-        vec![check_rules(mesh_error).await, check_virtual_addresses(&mesh, node).await];
+    let mut results = vec![
+        check_rules(&mesh, node, mesh_error).await,
+        check_virtual_addresses(&mesh, node).await,
+    ];
     results.extend(check_names(&mesh, node).await);
     let others = view.nodes.iter().filter(|n| n.id != node);
     let peers: Vec<NodeId> =
@@ -89,22 +91,18 @@ pub async fn diagnose(view: EdgeView, mesh_error: Option<&str>) -> Vec<CheckResu
     results
 }
 
-async fn check_rules(mesh_error: Option<&str>) -> CheckResult {
-    let flushed = mesh_error.is_none() && firewall::is_flushed().await.unwrap_or_default();
-    match mesh_error {
-        None if flushed => CheckResult::problem(
-            None,
-            Check::Rules,
-            "the Docker Engine's rules are missing in the iptables chain FORWARD".to_owned(),
-            "find out what removes them, for example a script with `iptables -F`; the edge restores forwarding for the cluster's containers every few seconds",
-        ),
+async fn check_rules(mesh: &MeshView, node: NodeId, mesh_error: Option<&str>) -> CheckResult {
+    let fix = "fix the reported error on that host; the edge retries every few seconds";
+    let mut problem = mesh_error.map(|error| (error.to_owned(), fix));
+    if problem.is_none() {
+        problem = firewall::diagnose(mesh.mesh.pool).await;
+    }
+    if problem.is_none() {
+        problem = firewalld::diagnose(mesh, node).await;
+    }
+    match problem {
+        Some((what, fix)) => CheckResult::problem(None, Check::Rules, what, fix),
         None => CheckResult::ok(None, Check::Rules),
-        Some(error) => CheckResult::problem(
-            None,
-            Check::Rules,
-            error.to_owned(),
-            "fix the reported error on that host; the edge retries every few seconds",
-        ),
     }
 }
 

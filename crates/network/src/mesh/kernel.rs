@@ -8,7 +8,7 @@ use super::routes::{
 use super::rules::{MARK, TABLE};
 use super::vxlan;
 use super::wireguard::KeyError;
-use super::{firewall, hairpin};
+use super::{firewall, firewalld, hairpin};
 use crate::limits::MESH_COMMAND_TIMEOUT;
 use model::limits::MESH_PORT;
 use model::{MeshTransport, Subnet};
@@ -104,6 +104,7 @@ pub(super) struct KernelState {
     rules: Option<(String, Vec<u8>)>,
     /// The replicas that flows could use when stale flows were last deleted.
     flows: Option<AllowedReplicas>,
+    pub(super) firewall: firewall::Firewall,
 }
 
 impl KernelState {
@@ -244,6 +245,7 @@ pub async fn routes(max_routes: usize) -> Result<Vec<String>, MeshError> {
 pub async fn remove() -> Result<(), MeshError> {
     const RECHECK_DELAY: Duration = Duration::from_millis(300);
     const MAX_CHECKS: usize = 10;
+    firewalld::forget_tunnels().await;
     for _ in 0..MAX_CHECKS {
         firewall::remove().await?;
         let routes = current_routes().await?;
@@ -353,6 +355,7 @@ pub(super) async fn run(
 fn package(program: &str) -> &'static str {
     match program {
         "nft" => "nftables",
+        "firewall-cmd" => "firewalld",
         "ip" | "bridge" => "iproute2",
         _ => "iptables",
     }

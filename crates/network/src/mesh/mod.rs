@@ -8,6 +8,7 @@
 mod conntrack;
 mod diagnosis;
 mod firewall;
+mod firewalld;
 mod hairpin;
 mod kernel;
 mod peers;
@@ -101,7 +102,7 @@ async fn reconcile(
     };
     kernel.load_rules(&ruleset(mesh, view.node, &view.nodes)).await?;
     rules_applied();
-    if firewall::restore_forwarding(mesh.mesh.pool).await? {
+    if kernel.firewall.restore_forwarding(mesh.mesh.pool).await? {
         config.report(&EdgeEvent::FirewallFlushed);
     }
     kernel.accept_marked_packets().await?;
@@ -118,5 +119,6 @@ async fn reconcile(
         kernel.set_routes(&next_hops).await?;
     }
     kernel.delete_stale_flows(conntrack::allowed_replicas(mesh, view.node)).await?;
-    transport_result.map(drop)
+    transport_result?;
+    firewalld::trust_tunnels().await
 }
