@@ -90,13 +90,15 @@ pub(crate) fn tls_certificates_are_read_from_secrets(cluster: &Cluster) -> TestR
     let shown = |chain: &str| -> TestResult {
         for host in MANAGERS {
             eventually("the new certificate to be used", || {
-                let body = https_get(cluster, host, &folder.join(chain))?;
+                let body = https_get(cluster, host, &folder.join(chain), "1.3")?;
                 ensure(body.contains("version one"), || body)
             })?;
         }
         Ok(())
     };
     shown("chain.pem")?;
+    let body = https_get(cluster, 1, &folder.join("chain.pem"), "1.2")?;
+    assert!(body.contains("version one"), "{body}");
     let ids = || -> TestResult<BTreeSet<String>> {
         Ok(cluster.service_containers("secure", "it")?.into_iter().map(|c| c.id).collect())
     };
@@ -131,10 +133,10 @@ fn create_certificate(folder: &Path, chain: &str, key: &str) -> TestResult {
 }
 
 /// Sends a request over TLS and trusts only one certificate.
-fn https_get(cluster: &Cluster, host: u8, trusted: &Path) -> TestResult<String> {
+fn https_get(cluster: &Cluster, host: u8, trusted: &Path, max_tls: &str) -> TestResult<String> {
     let place = format!("secure.example:443:{}", cluster.address(host, 443)?.ip());
     let mut command = Command::new("curl");
-    command.args(["-sS", "--max-time", "5", "--resolve", &place, "--cacert"]);
+    command.args(["-sS", "--max-time", "5", "--tls-max", max_tls, "--resolve", &place, "--cacert"]);
     run_command(command.arg(trusted).arg("https://secure.example/"))
 }
 

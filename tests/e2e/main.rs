@@ -13,11 +13,14 @@ mod chaos;
 mod clients;
 mod cluster;
 mod daemon_faults;
+mod debian_packages;
 mod engine_faults;
 mod fake_images;
 mod grpc;
 mod hooks;
 mod host_faults;
+mod host_firewalls;
+mod host_settings;
 mod http;
 mod images;
 mod ingress;
@@ -26,6 +29,7 @@ mod logs;
 mod mesh;
 mod mesh_transport;
 mod networks;
+mod newer_engine;
 mod ordering;
 mod projects;
 mod queries;
@@ -38,6 +42,7 @@ mod runbooks;
 mod scheduled_jobs;
 mod scheduling;
 mod secrets;
+mod slow_links;
 mod systemd;
 mod upgrade;
 mod volumes;
@@ -63,6 +68,9 @@ fn main() -> ExitCode {
         "the_mesh_connects_hosts_on_separate_segments",
         mesh_transport::the_mesh_connects_hosts_on_separate_segments,
     ));
+    trials.extend(newer_engine::trials());
+    trials.extend(host_firewalls::trials());
+    trials.extend(slow_links::trials());
     let suspect = mesh::suspect_nodes_get_no_new_connections;
     trials.push(Trial::lab("suspect_nodes_get_no_new_connections", suspect));
     let survivor = recovery::fault_04_one_survivor_goes_on;
@@ -140,6 +148,7 @@ fn feature_tests(shared: &SharedCluster) -> Vec<Trial> {
             "service_names_resolve_behind_a_firewall",
             mesh::service_names_resolve_behind_a_firewall,
         ),
+        shared.test("service_names_resolve_with_ndots", host_settings::names_resolve_with_ndots),
         shared.test("mesh_traffic_is_encrypted", mesh_transport::mesh_traffic_is_encrypted),
         shared.test(
             "large_responses_pass_a_small_mtu",
