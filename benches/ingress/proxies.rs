@@ -74,6 +74,7 @@ fn requests(picture: EdgeView) -> EdgeView {
         port: BACKEND_PORT,
         matches: vec![HttpMatch { host: None, path: "/".into() }],
         https_redirects: vec![],
+        https: model::RouteHttps::default(),
         certificates: vec![],
         backends: route.backends.clone(),
         unavailable: false,

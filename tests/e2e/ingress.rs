@@ -140,7 +140,8 @@ fn https_get(cluster: &Cluster, host: u8, trusted: &Path, max_tls: &str) -> Test
     run_command(command.arg(trusted).arg("https://secure.example/"))
 }
 
-fn run_command(command: &mut Command) -> TestResult<String> {
+/// Runs a program on this machine, and returns its output.
+pub(crate) fn run_command(command: &mut Command) -> TestResult<String> {
     let done = command.output()?;
     ensure(done.status.success(), || String::from_utf8_lossy(&done.stderr).into_owned())?;
     Ok(String::from_utf8_lossy(&done.stdout).into_owned())

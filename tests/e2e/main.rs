@@ -6,9 +6,11 @@
 //! they are reported as ignored. `KEEP_LAB=1` keeps the lab for inspection. Start with `cluster.rs`.
 
 mod access;
+mod acme_issuer;
 mod autoscaling;
 mod basics;
 mod bundles;
+mod certificates;
 mod chaos;
 mod clients;
 mod cluster;
@@ -192,6 +194,18 @@ fn feature_tests(shared: &SharedCluster) -> Vec<Trial> {
             "tls_certificates_are_read_from_secrets",
             ingress::tls_certificates_are_read_from_secrets,
         ),
+        shared.test(
+            "certificates_are_issued_and_renewed",
+            certificates::certificates_are_issued_and_renewed,
+        ),
+        shared.acceptance_test(
+            "certificates_renew_themselves_over_port_443",
+            certificates::certificates_renew_themselves_over_port_443,
+        ),
+        shared.acceptance_test(
+            "certificates_explain_failures_of_the_issuer",
+            certificates::failures_of_the_issuer_are_explained,
+        ),
         shared.test("unhealthy_replicas_are_replaced", scheduling::unhealthy_replicas_are_replaced),
         shared.test("fault_34_foreign_process_on_a_port", scheduling::fault_34_foreign_process),
     ]
@@ -305,6 +319,10 @@ fn fault_tests(shared: &SharedCluster) -> Vec<Trial> {
         shared.test(
             "pre_start_runs_once_despite_a_leader_loss",
             hooks::pre_start_runs_once_despite_a_leader_loss,
+        ),
+        shared.test(
+            "certificates_are_issued_despite_a_leader_loss",
+            certificates::an_order_survives_the_leader,
         ),
         shared.test("fault_07_deaf_leader", host_faults::fault_07_deaf_leader),
         shared.test(

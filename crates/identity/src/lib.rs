@@ -14,6 +14,7 @@ pub mod random;
 mod secrets;
 mod tls;
 
+pub use certificates::acme::{LeafCertificate, challenge_certificate, host_signing_request};
 pub use certificates::authority::{AUTHORITY_LIFETIME, Authority, BACKDATE, LEAF_LIFETIME};
 pub use certificates::fingerprint::CaFingerprint;
 pub use certificates::key_request::KeyRequest;

@@ -23,6 +23,7 @@ const REQUIRED_PROGRAMS: [(&str, &str); 16] = [
     ("curl", "curl"),
     ("wrk", "wrk"),
     ("openssl", "openssl"),
+    ("pebble", "pebble"),
     ("mkfs.ext4", "e2fsprogs"),
     ("strace", "strace"),
     ("systemctl", "systemd"),

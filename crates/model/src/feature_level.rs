@@ -11,6 +11,8 @@ const FIRST: u32 = 2;
 /// Adds secrets and configs, privileges, one-off containers, hooks, HTTP routing, and roll-outs whose phase
 /// is part of the state.
 pub(crate) const ROLLOUTS: u32 = 3;
+/// Adds certificates from an ACME issuer, and HSTS.
+pub(crate) const CERTIFICATES: u32 = 4;
 /// Adds bundles: files that lie beside a Compose file.
 const BUNDLES: u32 = 4;
 /// Adds autoscaling.
@@ -41,6 +43,7 @@ impl Command {
             | Self::RemoveNode(_)
             | Self::SetToken { .. }
             | Self::SetVoters { .. } => FIRST,
+            Self::Certificate(_) => CERTIFICATES,
             Self::SetPrivileges(_)
             | Self::RunOneOff(_)
             | Self::RemoveOneOff(_)
@@ -89,6 +92,10 @@ fn level_of(deploy: &Deploy) -> u32 {
     }
     if specs().any(|spec| spec.schedule.is_some()) {
         return SCHEDULES;
+    }
+    let mut rules = deploy.spec.services.values().flat_map(|spec| &spec.http);
+    if rules.any(|rule| rule.auto_tls.is_some() || rule.hsts_seconds.is_some()) {
+        return CERTIFICATES;
     }
     let asks =
         !deploy.contents.is_empty() || !deploy.privileges.is_empty() || deploy.grant_privileges;

@@ -74,6 +74,8 @@ pub const MAX_PROJECT_CONTENT_BYTES: usize = 2 * 1024 * 1024;
 pub const MAX_CLUSTER_CONTENT_BYTES: usize = 32 * 1024 * 1024;
 /// External secrets and configs: those that belong to no project.
 pub const MAX_EXTERNAL_CONTENTS: usize = 1_000;
+/// Hosts with a certificate from an ACME issuer.
+pub const MAX_AUTO_TLS_HOSTS: usize = 1_000;
 /// Length of a failure reason that an agent reports, in bytes.
 pub const MAX_REASON_BYTES: usize = 512;
 /// Bytes kept from the end of a hook's output, to explain its failure.

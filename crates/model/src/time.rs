@@ -50,7 +50,7 @@ impl fmt::Display for Time {
     }
 }
 
-/// Wall-clock time of the leader's host, in milliseconds since the Unix epoch. Only calendars
+/// Wall-clock time of the leader's host, in milliseconds since the Unix epoch. Only schedules and certificates
 /// depend on it; everything else uses it for display.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -63,5 +63,20 @@ impl fmt::Display for WallTime {
             Ok(time) => write!(f, "{time}"),
             Err(_) => write!(f, "{} ms since the epoch", self.0),
         }
+    }
+}
+
+impl WallTime {
+    /// Time elapsed since `earlier`; zero if `earlier` is later.
+    pub fn since(self, earlier: Self) -> Duration {
+        Duration::from_millis(u64::try_from(self.0.saturating_sub(earlier.0)).unwrap_or(0))
+    }
+}
+
+impl Add<Duration> for WallTime {
+    type Output = Self;
+
+    fn add(self, d: Duration) -> Self {
+        Self(self.0.saturating_add(i64::try_from(d.as_millis()).unwrap_or(i64::MAX)))
     }
 }

@@ -87,6 +87,7 @@ fn with_http_route(view: EdgeView) -> EdgeView {
         port: route.port.target,
         matches: vec![HttpMatch { host: None, path: "/".into() }],
         https_redirects: vec![],
+        https: model::RouteHttps::default(),
         certificates: vec![],
         backends: route.backends.clone(),
         unavailable: false,

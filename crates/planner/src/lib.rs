@@ -20,14 +20,16 @@
 //! - `rebalancing`: which replica moves to a less crowded node?
 //! - `garbage_collection`: which ended tasks can be deleted?
 //! - `voters`: which managers vote?
-//! - `schedules`: which scheduled jobs are due? Only this module depends on the wall clock.
+//! - `schedules`: which scheduled jobs are due? Only this module and `certificates` depend on the wall clock.
 //! - `autoscale`: how many replicas does the load need? The leader calls it with measurements, beside [`plan`].
+//! - `certificates`: which certificates are ordered or renewed?
 //! - `node_losses`: what would happen if a node were lost?
 //!
 //! `service` applies these rules to one service; `context` holds the indexed state, and `draft` the plan
 //! under construction.
 
 pub mod autoscale;
+mod certificates;
 mod colocation;
 mod context;
 mod dependencies;
@@ -49,6 +51,10 @@ mod task_health;
 mod volumes;
 mod voters;
 
+pub use certificates::{
+    CertificateAction, MAX_RETRY_AFTER, expires_soon, fallback_challenge, next_attempt_at,
+    plan_certificates, renewal_time,
+};
 use context::Context;
 use draft::PlanDraft;
 use model::{Change, NodeId, Service, ServiceId, Slot, State, Time};

@@ -3587,6 +3587,147 @@ pub struct NetworkReplica {
     pub address: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CertificatesReply {
+    #[prost(message, optional, tag = "1")]
+    pub read: ::core::option::Option<ReadInfo>,
+    /// Unset if there is no account.
+    #[prost(message, optional, tag = "2")]
+    pub account: ::core::option::Option<AcmeAccount>,
+    #[prost(message, repeated, tag = "3")]
+    pub certificates: ::prost::alloc::vec::Vec<CertificateSummary>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcmeAccount {
+    /// URL of the issuer's directory.
+    #[prost(string, tag = "1")]
+    pub directory: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub email: ::prost::alloc::string::String,
+    /// The issuer's profile for new certificates; empty for its default.
+    #[prost(string, tag = "3")]
+    pub profile: ::prost::alloc::string::String,
+    /// URL of the account. The issuer assigns it.
+    #[prost(string, tag = "4")]
+    pub url: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CertificateSummary {
+    #[prost(string, tag = "1")]
+    pub host: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "3")]
+    pub state: ::prost::alloc::string::String,
+    #[prost(enumeration = "certificate_summary::State", tag = "4")]
+    pub state_code: i32,
+    /// These four are unset until a certificate is issued. Times are milliseconds since the Unix epoch.
+    #[prost(string, tag = "5")]
+    pub issuer: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub serial: ::prost::alloc::string::String,
+    #[prost(int64, optional, tag = "7")]
+    pub expires_ms: ::core::option::Option<i64>,
+    #[prost(int64, optional, tag = "8")]
+    pub renews_ms: ::core::option::Option<i64>,
+    /// The issuer has accepted an order, which is not complete yet.
+    #[prost(bool, tag = "9")]
+    pub ordered: bool,
+    /// A renewal that a user asked for is not complete yet.
+    #[prost(bool, tag = "10")]
+    pub renewal_requested: bool,
+    /// Cause of the last failure, and the time of the next attempt; unset unless an attempt failed.
+    #[prost(string, tag = "11")]
+    pub error: ::prost::alloc::string::String,
+    #[prost(int64, optional, tag = "12")]
+    pub retry_ms: ::core::option::Option<i64>,
+}
+/// Nested message and enum types in `CertificateSummary`.
+pub mod certificate_summary {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        Unspecified = 0,
+        /// There is no certificate, and no account to order one with.
+        NoAccount = 1,
+        /// The first certificate is being ordered.
+        Pending = 2,
+        /// There is no certificate, and the last attempt failed.
+        Failed = 3,
+        Valid = 4,
+        /// The certificate is valid, and its successor is being ordered or could not be obtained yet.
+        Renewing = 5,
+        Expired = 6,
+        /// No service wants the certificate. It is kept until it expires.
+        Unused = 7,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STATE_UNSPECIFIED",
+                Self::NoAccount => "NO_ACCOUNT",
+                Self::Pending => "PENDING",
+                Self::Failed => "FAILED",
+                Self::Valid => "VALID",
+                Self::Renewing => "RENEWING",
+                Self::Expired => "EXPIRED",
+                Self::Unused => "UNUSED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
+                "NO_ACCOUNT" => Some(Self::NoAccount),
+                "PENDING" => Some(Self::Pending),
+                "FAILED" => Some(Self::Failed),
+                "VALID" => Some(Self::Valid),
+                "RENEWING" => Some(Self::Renewing),
+                "EXPIRED" => Some(Self::Expired),
+                "UNUSED" => Some(Self::Unused),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetAcmeAccountRequest {
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<RequestId>,
+    /// Unset to remove the account.
+    #[prost(message, optional, tag = "2")]
+    pub account: ::core::option::Option<AcmeAccount>,
+    /// Roots of the issuer's own TLS certificate, PEM. If empty: the previous ones for the same directory, otherwise those of
+    /// the system.
+    #[prost(string, tag = "3")]
+    pub trusted_roots: ::prost::alloc::string::String,
+    /// External Account Binding: the key's ID, and the key in base64url. The cluster stores neither.
+    #[prost(string, tag = "4")]
+    pub eab_key_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub eab_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewCertificateRequest {
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<RequestId>,
+    #[prost(string, tag = "2")]
+    pub host: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PoliciesReply {
     #[prost(message, optional, tag = "1")]
     pub read: ::core::option::Option<ReadInfo>,
@@ -5167,6 +5308,75 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("cluster.v1.Admin", "RemoveContent"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the ACME account and the hosts with `tls: auto`.
+        pub async fn certificates(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CertificatesReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/cluster.v1.Admin/Certificates",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("cluster.v1.Admin", "Certificates"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Registers an account with an ACME issuer, which agrees to its terms of service, and stores it.
+        pub async fn set_acme_account(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetAcmeAccountRequest>,
+        ) -> std::result::Result<tonic::Response<super::WriteReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/cluster.v1.Admin/SetAcmeAccount",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("cluster.v1.Admin", "SetAcmeAccount"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Asks for a new certificate. The leader orders it afterwards.
+        pub async fn renew_certificate(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RenewCertificateRequest>,
+        ) -> std::result::Result<tonic::Response<super::WriteReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/cluster.v1.Admin/RenewCertificate",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("cluster.v1.Admin", "RenewCertificate"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Signs a client certificate for an administrator.
         pub async fn certify(
             &mut self,
@@ -5469,6 +5679,24 @@ pub mod admin_server {
         async fn remove_content(
             &self,
             request: tonic::Request<super::RemoveContentRequest>,
+        ) -> std::result::Result<tonic::Response<super::WriteReply>, tonic::Status>;
+        /// Lists the ACME account and the hosts with `tls: auto`.
+        async fn certificates(
+            &self,
+            request: tonic::Request<super::ReadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CertificatesReply>,
+            tonic::Status,
+        >;
+        /// Registers an account with an ACME issuer, which agrees to its terms of service, and stores it.
+        async fn set_acme_account(
+            &self,
+            request: tonic::Request<super::SetAcmeAccountRequest>,
+        ) -> std::result::Result<tonic::Response<super::WriteReply>, tonic::Status>;
+        /// Asks for a new certificate. The leader orders it afterwards.
+        async fn renew_certificate(
+            &self,
+            request: tonic::Request<super::RenewCertificateRequest>,
         ) -> std::result::Result<tonic::Response<super::WriteReply>, tonic::Status>;
         /// Signs a client certificate for an administrator.
         async fn certify(
@@ -6881,6 +7109,139 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveContentSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/cluster.v1.Admin/Certificates" => {
+                    #[allow(non_camel_case_types)]
+                    struct CertificatesSvc<T: Admin>(pub Arc<T>);
+                    impl<T: Admin> tonic::server::UnaryService<super::ReadRequest>
+                    for CertificatesSvc<T> {
+                        type Response = super::CertificatesReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::certificates(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CertificatesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/cluster.v1.Admin/SetAcmeAccount" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetAcmeAccountSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::SetAcmeAccountRequest>
+                    for SetAcmeAccountSvc<T> {
+                        type Response = super::WriteReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetAcmeAccountRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::set_acme_account(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetAcmeAccountSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/cluster.v1.Admin/RenewCertificate" => {
+                    #[allow(non_camel_case_types)]
+                    struct RenewCertificateSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::RenewCertificateRequest>
+                    for RenewCertificateSvc<T> {
+                        type Response = super::WriteReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RenewCertificateRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::renew_certificate(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RenewCertificateSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

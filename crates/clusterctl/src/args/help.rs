@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 
 /// Headings with their commands.
 const GROUPS: [(&str, &[&str]); 4] = [
-    ("Cluster", &["init", "join", "leave", "token", "nodes", "rebalance"]),
+    ("Cluster", &["init", "join", "leave", "token", "nodes", "rebalance", "certs"]),
     (
         "Projects",
         &[

@@ -1,5 +1,6 @@
 //! The command line: commands, flags and their help.
 
+mod certs;
 mod cluster;
 mod compose_files;
 mod help;
@@ -13,6 +14,7 @@ mod tests;
 mod unsupported;
 mod volume;
 
+pub(crate) use certs::{AcmeAccount, Certs};
 pub(crate) use cluster::{Backup, Context, Init, Join, Label, NodeAction, Nodes, Token};
 pub(crate) use compose_files::{ComposeFiles, ProjectInput};
 pub(crate) use jobs::{JobAction, Jobs};
@@ -106,6 +108,9 @@ pub(crate) enum Command {
     /// Manage external secrets
     #[command(subcommand)]
     Secret(ContentAction),
+    /// Manage automatic HTTPS certificates
+    #[command(subcommand)]
+    Certs(Certs),
     /// List projects or services
     Ls(Ls),
     /// List replicas

@@ -2,6 +2,7 @@
 
 mod backup;
 mod build;
+mod certs;
 mod check;
 mod contents;
 mod context;
@@ -56,6 +57,7 @@ pub(crate) async fn run(output: Output, args: Args) -> Result<(), Failure> {
             None => check::config(output, &global, &args),
         },
         Command::Secret(action) => contents::run(&session()?, ContentKind::Secret, action).await,
+        Command::Certs(args) => certs::run(&session()?, args).await,
         Command::Deploy(args) => deploy::run(&session()?, args).await,
         Command::Ls(args) => list::ls(&session()?, args).await,
         Command::Ps(args) => list::ps(&session()?, args).await,

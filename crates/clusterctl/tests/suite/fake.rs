@@ -17,6 +17,8 @@ pub(crate) struct Script {
     pub(crate) writes: Vec<Status>,
     pub(crate) scales: Vec<ScaleRequest>,
     pub(crate) policies: Vec<Policy>,
+    pub(crate) certificates: CertificatesReply,
+    pub(crate) accounts_set: Vec<SetAcmeAccountRequest>,
     pub(crate) networks: Vec<Network>,
     pub(crate) volumes: Vec<VolumeSummary>,
     pub(crate) volume_changes: Vec<ChangeVolumeRequest>,
@@ -224,6 +226,19 @@ impl Admin for FakeDaemon {
     }
 
     async fn down(&self, _: Request<DownRequest>) -> Reply<WriteReply> {
+        self.answer(|s| s.write_reply.clone())
+    }
+
+    async fn certificates(&self, _: Request<ReadRequest>) -> Reply<CertificatesReply> {
+        self.answer(|s| s.certificates.clone())
+    }
+
+    async fn set_acme_account(&self, request: Request<SetAcmeAccountRequest>) -> Reply<WriteReply> {
+        self.script(|s| s.accounts_set.push(request.into_inner()));
+        self.answer(|s| s.write_reply.clone())
+    }
+
+    async fn renew_certificate(&self, _: Request<RenewCertificateRequest>) -> Reply<WriteReply> {
         self.answer(|s| s.write_reply.clone())
     }
 

@@ -50,6 +50,7 @@ pub(crate) async fn deploy(
     spec.source = compose::canonical(&spec);
     let adoptions = volumes::deploy::check(node, &manager.log.state(), &spec, &mut remarks).await?;
     let mut spec = adapt_to_cluster(manager, spec, &mut remarks)?;
+    remarks.extend(super::certificates::adapt_project(&manager.log.state(), &mut spec));
     let contents = contents::resolve_contents(manager, &mut spec, message.contents)?;
     if message.dry_run {
         return Ok(v1::DeployReply { remarks, ..v1::DeployReply::default() });

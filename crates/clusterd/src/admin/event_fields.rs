@@ -26,6 +26,7 @@ pub(crate) fn event_kind(event: &Event) -> &'static str {
         Event::RunSkipped { .. } => "runskipped",
         Event::ServiceAutoscaled { .. } => "autoscaled",
         Event::ContentChanged { .. } => "content",
+        Event::Certificate(_) => "certificate",
         Event::ProjectRemoved { .. } => "removed",
         Event::PrivilegesChanged { .. } => "policy",
         Event::TaskPlaced { .. } => "placed",
@@ -59,6 +60,7 @@ pub(crate) fn project_of(event: &Event) -> Option<&str> {
             Some(volume.project.as_str())
         }
         Event::ClusterCreated { .. }
+        | Event::Certificate(_)
         | Event::NodeJoined { .. }
         | Event::ClusterRecovered { .. }
         | Event::NodeRemoved { .. }

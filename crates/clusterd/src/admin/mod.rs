@@ -3,6 +3,7 @@
 
 mod autoscaling;
 pub(crate) mod backup;
+mod certificates;
 pub(crate) mod contents;
 mod deploy;
 mod doctor;
@@ -342,6 +343,36 @@ impl Admin for AdminService {
     ) -> Result<Response<v1::WriteReply>, Status> {
         let (_, manager) = self.authorize(&request)?;
         contents::remove(&manager, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn certificates(
+        &self,
+        request: Request<v1::ReadRequest>,
+    ) -> Result<Response<v1::CertificatesReply>, Status> {
+        let (node, manager) = self.authorize(&request)?;
+        let Reading { state, info } = Reading::take(&node, &manager, request.get_ref().stale).await;
+        let now = crate::clock::wall_time();
+        Ok(Response::new(v1::CertificatesReply {
+            read: Some(info),
+            account: certificates::account(&state),
+            certificates: certificates::list(&state, &request.get_ref().project, now),
+        }))
+    }
+
+    async fn set_acme_account(
+        &self,
+        request: Request<v1::SetAcmeAccountRequest>,
+    ) -> Result<Response<v1::WriteReply>, Status> {
+        let (_, manager) = self.authorize(&request)?;
+        certificates::set_account(&manager, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn renew_certificate(
+        &self,
+        request: Request<v1::RenewCertificateRequest>,
+    ) -> Result<Response<v1::WriteReply>, Status> {
+        let (_, manager) = self.authorize(&request)?;
+        certificates::renew(&manager, request.into_inner()).await.map(Response::new)
     }
 
     async fn certify(

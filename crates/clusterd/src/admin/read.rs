@@ -183,8 +183,13 @@ pub(crate) fn status(manager: &ManagerDriver, reading: Reading) -> v1::StatusRep
         nodes,
         services,
         losses,
-        remarks: [remarks(state, quorum), autoscaling, super::rollout::remarks(state, "", &[])]
-            .concat(),
+        remarks: [
+            remarks(state, quorum),
+            autoscaling,
+            super::rollout::remarks(state, "", &[]),
+            super::certificates::warnings(state, clock::wall_time()),
+        ]
+        .concat(),
         mesh: state.mesh().map(|m| format!("{}, {}", m.transport, m.pool)).unwrap_or_default(),
         mesh_code: mesh_code(state).into(),
         voting: voting(state, &manager.log.leadership().borrow().voters),

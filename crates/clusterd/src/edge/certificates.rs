@@ -31,6 +31,12 @@ impl CertificateStore {
             .map(|set| Arc::clone(&set.read().unwrap_or_else(PoisonError::into_inner)))
     }
 
+    /// Returns whether a service has a certificate for exactly this host that has not expired.
+    pub(crate) fn has_valid_certificate(&self, host: &str) -> bool {
+        let set = self.service_certificates.read().unwrap_or_else(PoisonError::into_inner);
+        set.is_valid_for(host, crate::clock::wall_time())
+    }
+
     /// Replaces the certificates of services. Logs and skips invalid ones. Returns whether HTTPS should be
     /// served because there is a certificate or the configuration names one.
     pub(crate) fn set_service_certificates(&self, pairs: &[CertificatePair]) -> bool {

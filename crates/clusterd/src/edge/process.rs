@@ -35,6 +35,13 @@ pub(crate) async fn run(config: Config) -> anyhow::Result<()> {
     edge.http.timeouts.idle = config.ingress.http_idle_timeout();
     let certificates = certificates::watch(config.ingress.certificates.clone());
     edge.http.certificates = Some(Arc::clone(&certificates) as _);
+    let store = Arc::clone(&certificates);
+    edge.http.has_valid_certificate = Some(Arc::new(move |host| store.has_valid_certificate(host)));
+    edge.http.challenge_certificate = Some(|challenge| {
+        identity::challenge_certificate(&challenge.host, &challenge.key_authorization)
+            .inspect_err(|error| warn!(%error, "cannot answer a TLS-ALPN-01 challenge"))
+            .ok()
+    });
     edge.http.install_certificates =
         Some(Arc::new(move |pairs| certificates.set_service_certificates(pairs)));
     info!(address = %config.edge_listen, "edge started");

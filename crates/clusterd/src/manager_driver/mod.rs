@@ -1,6 +1,7 @@
 //! Drives the `Manager` value on a node that holds the replicated log: passes events to it and executes its
 //! outputs. It decides nothing itself.
 
+pub(crate) mod acme;
 pub(crate) mod plan_cache;
 pub(crate) mod raft_log;
 mod rate_limiter;
@@ -116,6 +117,7 @@ impl ManagerDriver {
         tasks.spawn(Arc::clone(&driver).run_timer());
         tasks.spawn(Arc::clone(&driver).follow_wall_clock());
         tasks.spawn(Arc::clone(&driver).follow_log());
+        tasks.spawn(acme::run(Arc::clone(&driver)));
         tasks.spawn(round_trips::watch(driver.log.clone(), timers.clone()));
         driver
     }

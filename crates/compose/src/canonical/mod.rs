@@ -10,6 +10,7 @@ pub(crate) mod networks;
 pub(crate) mod schedule;
 
 use crate::project::completion;
+use crate::service::http_tls::CERTRESOLVER_KEY;
 use crate::service::mounts::needs_tmpfs_key;
 use crate::service::traefik;
 use crate::yaml::scalar::{duration_text, milli_cpus_text};
@@ -17,9 +18,9 @@ use crate::yaml::writer::{
     MapBuilder, YamlValue, document, flag, list, number, text, text_list, text_map,
 };
 use model::{
-    ConstraintKey, ContainerSpec, Dependency, DependencyCondition, EngineOptions, FailureAction,
-    HealthCheck, Hook, HttpRule, HttpTls, Mount, MountSource, NodeLossPolicy, Placement, Port,
-    PortMode, PreStart, ProjectSpec, Protocol, PullPolicy, Resources, RestartCondition,
+    AutoTls, ConstraintKey, ContainerSpec, Dependency, DependencyCondition, EngineOptions,
+    FailureAction, HealthCheck, Hook, HttpRule, Mount, MountSource, NodeLossPolicy, Placement,
+    Port, PortMode, PreStart, ProjectSpec, Protocol, PullPolicy, Resources, RestartCondition,
     RestartPolicy, ServiceMode, ServiceSpec, Share, SharedResource, UpdateOrder, UpdatePolicy,
     VolumeSpec,
 };
@@ -186,16 +187,28 @@ fn http_rule(rule: &HttpRule) -> YamlValue {
     out.put("host", rule.matches.host.as_deref().map(text));
     out.put("path", text(&rule.matches.path));
     out.put("port", number(rule.port));
-    out.put("tls", rule.tls.as_ref().map(http_tls));
+    match rule.auto_tls {
+        Some(AutoTls { from_label: true, redirect }) => {
+            out.put(CERTRESOLVER_KEY, text(if redirect { "redirect" } else { "no-redirect" }));
+        }
+        _ => out.put("tls", http_tls(rule)),
+    }
     YamlValue::Map(out.0)
 }
 
-fn http_tls(tls: &HttpTls) -> YamlValue {
+fn http_tls(rule: &HttpRule) -> Option<YamlValue> {
     let mut out = MapBuilder::default();
-    out.put("certificate", text(tls.certificate.name.as_str()));
-    out.put("key", text(tls.key.name.as_str()));
-    out.put("redirect", flag(tls.redirect));
-    YamlValue::Map(out.0)
+    if let Some(tls) = &rule.tls {
+        out.put("certificate", text(tls.certificate.name.as_str()));
+        out.put("key", text(tls.key.name.as_str()));
+        out.put("redirect", flag(tls.redirect));
+    }
+    if let Some(auto) = rule.auto_tls {
+        out.put("auto", flag(true));
+        out.put("redirect", (!auto.redirect).then(|| YamlValue::Bare("false".to_owned())));
+    }
+    out.put("hsts", rule.hsts_seconds.map(number));
+    out.build()
 }
 
 fn container(out: &mut MapBuilder, spec: &ContainerSpec, cluster: Option<YamlValue>) {

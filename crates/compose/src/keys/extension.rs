@@ -21,8 +21,13 @@ pub(super) const CLUSTER: KeyTable = &[
 pub(super) const CLUSTER_HTTP: KeyTable =
     &[("host", Honoured), ("path", Honoured), ("port", Honoured), ("tls", Honoured)];
 
-pub(super) const CLUSTER_HTTP_TLS: KeyTable =
-    &[("certificate", Honoured), ("key", Honoured), ("redirect", Honoured)];
+pub(super) const CLUSTER_HTTP_TLS: KeyTable = &[
+    ("auto", Honoured),
+    ("certificate", Honoured),
+    ("key", Honoured),
+    ("redirect", Honoured),
+    ("hsts", Honoured),
+];
 
 pub(super) const CLUSTER_SCALE: KeyTable = &[
     ("min", Honoured),

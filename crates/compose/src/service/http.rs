@@ -5,11 +5,11 @@ use crate::diagnostics::Location;
 use crate::keys::Section;
 use crate::limits::MAX_HTTP_RULES;
 use crate::reader::{Fields, Reader};
-use crate::resources::contents::{DeclaredContents, secret_reference};
-use crate::service::traefik;
+use crate::resources::contents::DeclaredContents;
+use crate::service::{http_tls, traefik};
 use crate::yaml::scalar;
 use crate::yaml::tree::{Node, Value};
-use model::{HttpMatch, HttpRule, HttpTls, ServiceName, ServiceSpec};
+use model::{HttpMatch, HttpRule, ServiceName, ServiceSpec};
 use std::collections::BTreeMap;
 
 const HOST: &str = "a host name such as `shop.example.com` or `*.example.com`";
@@ -104,36 +104,8 @@ fn read_rule(r: &mut Reader<'_>, node: &Node, declared: &DeclaredContents) -> Op
         return None;
     }
     let port = r.value(&inner, "port", scalar::port)?;
-    let tls = match inner.get("tls") {
-        Some(node) => Some(read_tls(r, node, declared)?),
-        None => None,
-    };
-    if let (Some(_), None) = (&tls, &host) {
-        let help = "add the `host` of the certificate";
-        r.log.error_with_help(node.at, "`http`: `tls` needs a `host`", help);
-        return None;
-    }
-    Some(HttpRule { matches: HttpMatch { host, path }, port, tls })
-}
-
-/// Reads the certificate of a rule, which consists of two secrets.
-fn read_tls(r: &mut Reader<'_>, node: &Node, declared: &DeclaredContents) -> Option<HttpTls> {
-    let inner = r.fields(node, "tls", Section::ClusterHttpTls);
-    if !matches!(node.value, Value::Map(_)) {
-        return None;
-    }
-    let secret = |r: &mut Reader<'_>, key: &str| {
-        if inner.get(key).is_none() {
-            let help = "write `tls: {certificate: NAME, key: NAME}` with names from `secrets`";
-            r.log.error_with_help(node.at, format!("`tls` needs a `{key}`"), help);
-            return None;
-        }
-        let name = r.text(&inner, key)?;
-        secret_reference(r, &name, inner.at(key).unwrap_or(node.at), declared)
-    };
-    let (certificate, key) = (secret(r, "certificate"), secret(r, "key"));
-    let redirect = r.boolean(&inner, "redirect").unwrap_or(false);
-    Some(HttpTls { certificate: certificate?, key: key?, redirect })
+    let rule = HttpRule::plain(HttpMatch { host, path }, port);
+    http_tls::read_tls(r, node, &inner, rule, declared)
 }
 
 /// Parses a host name. The result is in lower case and without a trailing dot.

@@ -13,6 +13,7 @@ pub(crate) mod environment;
 pub(crate) mod healthcheck;
 pub(crate) mod hooks;
 pub(crate) mod http;
+pub(crate) mod http_tls;
 pub(crate) mod mounts;
 pub(crate) mod networks;
 pub(crate) mod ports;

@@ -1,5 +1,5 @@
-//! HTTP rules from Traefik labels: `traefik.http.routers.*.rule` with `Host` and `PathPrefix`, and
-//! `traefik.http.services.*.loadbalancer.server.port`.
+//! HTTP rules from Traefik labels: `traefik.http.routers.*.rule` with `Host` and `PathPrefix`,
+//! `traefik.http.routers.*.tls.certresolver`, and `traefik.http.services.*.loadbalancer.server.port`.
 //!
 //! A router with anything else that restricts access, such as middlewares, is ignored with a warning.
 //! Applying only a part of its settings could expose a service that the rest was meant to protect.
@@ -8,10 +8,10 @@ use crate::diagnostics::key_report::KeyStatus;
 use crate::diagnostics::{Location, sanitize};
 use crate::limits::{MAX_HTTP_RULES, MAX_RULE_DEPTH};
 use crate::reader::{Fields, Reader};
-use crate::service::http;
+use crate::service::{http, http_tls};
 use crate::yaml::scalar;
 use crate::yaml::tree::{Node, Value};
-use model::{HttpMatch, HttpRule, Protocol, ServiceSpec};
+use model::{AutoTls, HttpMatch, HttpRule, Protocol, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 
 const ROUTERS: &str = "traefik.http.routers.";
@@ -23,6 +23,7 @@ const PRIORITY_NOTE: &str = "the longest matching host takes precedence, then th
 const OWN_PROXY_NOTE: &str =
     "left to the project's own proxy, because the project publishes port 80 or 443";
 const TLS_NOTE: &str = "TLS is used if the node has a certificate for the host";
+const RESOLVER_NOTE: &str = "the certificate comes from the issuer of `clusterctl certs account`";
 
 /// Labels with their values and locations.
 pub(crate) type Labels = BTreeMap<String, (String, Location)>;
@@ -51,7 +52,7 @@ pub(crate) fn read_rules(
             continue;
         }
         match read_router(&labels, fields, spec, router, rule) {
-            Ok(rules) => {
+            Ok(mut rules) => {
                 let is_whole_host = rules.iter().all(|rule| rule.matches.path == "/");
                 let (status, explanation) = if is_whole_host {
                     (KeyStatus::Honoured, "")
@@ -60,13 +61,51 @@ pub(crate) fn read_rules(
                 };
                 let path = format!("{}.labels.{label}", r.section_path);
                 r.log.record_key(*at, path, status, explanation, "");
+                read_certresolver(r, &labels, router, &mut rules);
                 report_unused_labels(r, &labels, router);
                 all_rules.extend(rules.into_iter().map(|rule| (rule, *at)));
             }
             Err(reason) => r.report_no_effect(*at, &format!("labels.{label}"), &reason),
         }
     }
+    merge_routers(&mut all_rules);
     all_rules
+}
+
+/// Asks for certificates if the router has a certificate resolver. A host that cannot get one keeps its rule.
+fn read_certresolver(r: &mut Reader<'_>, labels: &Labels, router: &str, rules: &mut [HttpRule]) {
+    let name = format!("{ROUTERS}{router}.tls.certresolver");
+    let found = labels.iter().find(|(label, _)| label.eq_ignore_ascii_case(&name));
+    let Some((label, (_, at))) = found.filter(|(_, (resolver, _))| !resolver.is_empty()) else {
+        return;
+    };
+    let mut problem = None;
+    for rule in rules {
+        match http_tls::obstacle(rule.matches.host.as_deref()) {
+            None => rule.auto_tls = Some(AutoTls { redirect: true, from_label: true }),
+            Some(reason) => {
+                problem = Some(format!("no certificate for {}: {reason}", rule.matches));
+            }
+        }
+    }
+    let key = format!("labels.{label}");
+    match problem {
+        None => r.report_emulated(*at, &key, RESOLVER_NOTE),
+        Some(problem) => r.report_no_effect(*at, &key, &problem),
+    }
+}
+
+/// Traefik needs one router for HTTPS and one for plain HTTP. If a service has both for the same requests, they
+/// become equal rules that serve both protocols without a redirect.
+fn merge_routers(rules: &mut [(HttpRule, Location)]) {
+    let matches = |with_resolver: bool| -> BTreeSet<HttpMatch> {
+        let rules = rules.iter().filter(|(rule, _)| rule.auto_tls.is_some() == with_resolver);
+        rules.map(|(rule, _)| rule.matches.clone()).collect()
+    };
+    let both = &matches(true) & &matches(false);
+    for (rule, _) in rules.iter_mut().filter(|(rule, _)| both.contains(&rule.matches)) {
+        rule.auto_tls = Some(AutoTls { redirect: false, from_label: true });
+    }
 }
 
 /// Whether any label defines a router.
@@ -97,7 +136,7 @@ fn read_router(
     }
     let matches = parse_rule(rule)?;
     let port = router_port(labels, fields, spec, router)?;
-    Ok(matches.into_iter().map(|matches| HttpRule { matches, port, tls: None }).collect())
+    Ok(matches.into_iter().map(|matches| HttpRule::plain(matches, port)).collect())
 }
 
 /// Whether an entry point is one of the shared HTTP ports, by its usual name.
@@ -116,6 +155,7 @@ fn report_unused_labels(r: &mut Reader<'_>, labels: &Labels, router: &str) {
                 ENTRY_POINT_NOTE
             }
             Some("priority") => PRIORITY_NOTE,
+            Some(resolver) if resolver.eq_ignore_ascii_case("tls.certresolver") => continue,
             Some(tls) if tls == "tls" || tls.starts_with("tls.") => TLS_NOTE,
             _ => continue,
         };

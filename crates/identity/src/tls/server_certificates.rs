@@ -15,6 +15,8 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 pub struct ServerCertificates {
     /// Lower-case DNS names, including wildcards such as `*.example.com`.
     by_name: BTreeMap<String, Arc<CertifiedKey>>,
+    /// Expiry of the certificate of each name, in seconds since the epoch.
+    expiries: BTreeMap<String, i64>,
     /// The certificate for clients that send no SNI.
     default: Option<Arc<CertifiedKey>>,
 }
@@ -25,13 +27,12 @@ impl ServerCertificates {
     /// the old one. Errors name the invalid text without quoting it.
     pub fn new<'p>(pairs: impl IntoIterator<Item = (&'p str, &'p str)>) -> Result<Self, Error> {
         let mut all = Self::default();
-        let mut ends: BTreeMap<String, i64> = BTreeMap::new();
         for (chain, key) in pairs {
             let certified = Arc::new(load_certified_key(chain, key)?);
             let (names, end) = dns_names_and_expiry(&certified)?;
             for name in names {
-                if ends.get(&name).is_none_or(|known| *known < end) {
-                    ends.insert(name.clone(), end);
+                if all.expiries.get(&name).is_none_or(|known| *known < end) {
+                    all.expiries.insert(name.clone(), end);
                     all.by_name.insert(name, Arc::clone(&certified));
                 }
             }
@@ -43,6 +44,11 @@ impl ServerCertificates {
     /// Returns the DNS names of all certificates.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.by_name.keys().map(String::as_str)
+    }
+
+    /// Returns whether a certificate has exactly this lower-case name and has not expired.
+    pub fn is_valid_for(&self, name: &str, now: model::WallTime) -> bool {
+        self.expiries.get(name).is_some_and(|expiry| now.0 / 1000 <= *expiry)
     }
 
     /// Returns whether there is no certificate.
@@ -146,6 +152,10 @@ mod tests {
             let all = all.expect("they are well-formed");
             let found = all.lookup("shop.example").expect("there is one");
             assert_eq!(found.cert.first(), renewed.first());
+            let june = |year: i64| model::WallTime(((year - 1970) * 365 + 180) * 86_400_000);
+            assert!(all.is_valid_for("shop.example", june(2030)));
+            assert!(!all.is_valid_for("shop.example", june(2031)), "expired");
+            assert!(!all.is_valid_for("other.example", june(2030)));
         }
     }
 

@@ -5,6 +5,7 @@
 
 mod addresses;
 mod autoscaling;
+mod certificates;
 mod contents;
 mod dependencies;
 mod networks;
@@ -88,6 +89,7 @@ impl State {
             Command::RemoveNode(c) => self.remove_node(now, c),
             Command::SetToken { role, token } => self.set_token(*role, token),
             Command::SetVoters { count } => self.set_voters(*count),
+            Command::Certificate(c) => self.change_certificates(now, c),
             Command::CreateContent(c) => self.create_content(now, c),
             Command::RemoveContent(c) => self.remove_content(now, c),
         };

@@ -22,6 +22,7 @@ impl State {
         self.check_schedule_count(deploy)?;
         self.check_ports(deploy)?;
         self.check_http_rules(name, &deploy.spec.services)?;
+        self.check_auto_tls_hosts(&deploy.spec)?;
         dependencies::check(&deploy.spec.services)?;
         self.check_contents(deploy)?;
         let joined = self.resolve_external_networks(deploy)?;

@@ -160,6 +160,8 @@ pub enum Event {
         #[serde(rename = "made")]
         created: bool,
     },
+    /// The ACME account changed, or an order of a certificate ended.
+    Certificate(crate::CertificateEvent),
     /// The removal of a project began.
     #[serde(rename = "Removed")]
     ProjectRemoved {
@@ -328,6 +330,7 @@ impl fmt::Display for Event {
             }
             Self::ContentChanged { key, created: true } => write!(f, "{key} created"),
             Self::ContentChanged { key, created: false } => write!(f, "{key} removed"),
+            Self::Certificate(event) => event.fmt(f),
             Self::ProjectRemoved { project } => write!(f, "{project} is being removed"),
             Self::PrivilegesChanged { project, granted } if granted.is_empty() => {
                 write!(f, "all host access of {project} revoked")

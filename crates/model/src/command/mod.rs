@@ -1,12 +1,14 @@
 //! Commands, the only inputs that change the state, and their outcomes.
 
 mod autoscale;
+mod certificates;
 mod event;
 mod one_off;
 mod refusal;
 mod volume;
 
 pub use autoscale::*;
+pub use certificates::*;
 pub use event::*;
 pub use one_off::*;
 pub use refusal::*;
@@ -29,7 +31,7 @@ use std::time::Duration;
 pub struct Entry {
     /// Cluster time at the leader.
     pub at: Time,
-    /// The leader's wall clock, for display and as the start of new schedules.
+    /// The leader's wall clock, for display and for decisions about the calendar.
     pub wall: WallTime,
     /// Identifies the client's request, so that a retry is applied once.
     pub request: Option<RequestId>,
@@ -101,6 +103,8 @@ pub enum Command {
         /// An odd number, at most `limits::MAX_VOTERS`.
         count: u32,
     },
+    /// A user or the leader changes the ACME account or a certificate.
+    Certificate(CertificateCommand),
     /// A user creates an external secret or config, which belongs to no project.
     CreateContent(CreateContent),
     /// A user removes an external secret or config.

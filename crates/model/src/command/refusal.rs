@@ -323,6 +323,9 @@ pub enum Refusal {
     /// A problem with a volume.
     #[error(transparent)]
     Volume(crate::VolumeRefusal),
+    /// A problem with certificates.
+    #[error(transparent)]
+    Certificate(crate::CertificateRefusal),
     /// A problem with networks.
     #[error(transparent)]
     Network(NetworkRefusal),

@@ -345,7 +345,8 @@ impl State {
             let open = task.desired_state == DesiredState::Run && !task.state.has_ended();
             open && spec.container.files.iter().any(|file| file.id() == *id)
         });
-        self.contents.get(id).filter(|_| uses || certifies())
+        let issued = || self.certificates.content(id).filter(|_| self.nodes.contains_key(&node));
+        self.contents.get(id).filter(|_| uses || certifies()).or_else(issued)
     }
 
     /// Full names of the services that use an external secret or config, including those that are being

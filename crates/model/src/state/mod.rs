@@ -3,6 +3,7 @@
 //! Collections are persistent maps, so a clone is cheap: the planner, views, reads and snapshots each take
 //! their own and nobody holds a lock. Only [`State::apply`] changes a state.
 
+mod certificates;
 mod content;
 mod job_run;
 mod node;
@@ -12,6 +13,7 @@ mod service;
 mod task;
 mod volume_origin;
 
+pub use certificates::*;
 pub use content::*;
 pub use job_run::*;
 pub use node::*;
@@ -99,6 +101,9 @@ pub struct State {
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     #[serde(rename = "externals")]
     pub external_contents: OrdMap<ContentKey, ExternalContent>,
+    /// The ACME account, and the certificates obtained with it.
+    #[serde(default, skip_serializing_if = "Certificates::is_empty")]
+    pub certificates: Certificates,
     /// Subnets of the containers that are on their project's default network only, by project and node. A
     /// subnet is released with the project's last service, or with its node.
     #[serde(default)]

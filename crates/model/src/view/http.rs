@@ -1,8 +1,8 @@
 //! HTTP routing: the rules of services, and the routes that the edges derive from them.
 
 use crate::{
-    Backend, ContentId, ProjectName, Refusal, SecretRef, ServiceName, ServiceSpec, State, Task,
-    TaskState,
+    AutoTls, Backend, ContentId, ProjectName, Refusal, RouteHttps, SecretRef, ServiceName,
+    ServiceSpec, State, Task, TaskState,
     limits::{HTTP_PORT, HTTPS_PORT},
 };
 use serde::{Deserialize, Serialize};
@@ -35,6 +35,12 @@ pub struct HttpRule {
     /// Certificate for the rule's host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<HttpTls>,
+    /// The cluster obtains the certificate. Never set together with `tls`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auto_tls: Option<AutoTls>,
+    /// `max-age` of the header `Strict-Transport-Security` (RFC 6797).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hsts_seconds: Option<u32>,
 }
 
 /// A TLS certificate, stored as two secrets.
@@ -75,12 +81,22 @@ pub struct HttpRoute {
     /// Versions of the certificates for its hosts, without their content.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub certificates: Vec<CertificateIds>,
+    /// Challenges, HSTS, and redirects that depend on a certificate. Missing in views from older releases.
+    #[serde(default, skip_serializing_if = "RouteHttps::is_empty")]
+    pub https: RouteHttps,
     /// Replicas that accept requests or still process some, each with its own `target_port`.
     pub backends: Vec<Backend>,
     /// No replica is running, starting or being replaced, so new connections fail at once instead of waiting for
     /// one. Missing in views from older releases.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unavailable: bool,
+}
+
+impl HttpRule {
+    /// A rule without a certificate of its own.
+    pub fn plain(matches: HttpMatch, port: u16) -> Self {
+        Self { matches, port, tls: None, auto_tls: None, hsts_seconds: None }
+    }
 }
 
 impl HttpTls {
@@ -112,10 +128,11 @@ impl State {
             sites.extend(ports.into_iter().map(|(port, rules)| {
                 let matches: Vec<HttpMatch> = rules.iter().map(|r| r.matches.clone()).collect();
                 let secured = rules.iter().filter(|r| r.tls.as_ref().is_some_and(|t| t.redirect));
-                let ids = rules.iter().filter_map(|r| Some(r.tls.as_ref()?.ids()));
+                let ids = rules.iter().filter_map(|r| self.certificate_ids(r));
                 HttpRoute {
                     https_redirects: secured.map(|r| r.matches.clone()).collect(),
                     certificates: ids.collect::<BTreeSet<_>>().into_iter().collect(),
+                    https: self.route_https(&rules),
                     project: service.project.clone(),
                     service: service.name.clone(),
                     port,

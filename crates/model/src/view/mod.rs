@@ -1,9 +1,11 @@
 //! Views: the part of the state that one node needs. A manager sends each node its view whenever it changes.
 
 mod http;
+mod https;
 mod routes;
 
 pub use http::*;
+pub use https::*;
 pub use routes::*;
 
 use crate::mesh::Networks;

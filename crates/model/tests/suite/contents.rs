@@ -80,7 +80,7 @@ fn certificates_go_to_all_nodes_and_changing_one_restarts_nothing() {
         let matches = HttpMatch { host: Some("a.example".into()), path: "/".into() };
         let (certificate, key) = (secret("certificate", version), secret("key", "k"));
         let tls = Some(HttpTls { certificate, key, redirect: true });
-        ServiceSpec { http: vec![HttpRule { matches, port: 80, tls }], ..service() }
+        ServiceSpec { http: vec![HttpRule { tls, ..HttpRule::plain(matches, 80) }], ..service() }
     };
     let why = refusal(log.apply(deploying(certified("1"), &[("1", 5)])));
     assert!(matches!(why, ContentRefusal::NotFoundForService { .. }), "{why:?}");

@@ -5,7 +5,7 @@ use model::*;
 
 fn answers(host: &str, path: &str) -> ServiceSpec {
     let matches = HttpMatch { host: Some(host.into()), path: path.into() };
-    ServiceSpec { http: vec![HttpRule { matches, port: 80, tls: None }], ..service() }
+    ServiceSpec { http: vec![HttpRule::plain(matches, 80)], ..service() }
 }
 
 #[test]

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on ends")]
 
 mod apply;
+mod auto_tls;
 mod calendar;
 mod common;
 mod contents;

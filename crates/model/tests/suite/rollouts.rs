@@ -7,7 +7,7 @@ fn ruled(image: &str, host: Option<&str>) -> ServiceSpec {
     let mut spec = service();
     spec.container.image.reference = image.into();
     let matches = |host: &str| HttpMatch { host: Some(host.into()), path: "/".into() };
-    let rule = |host| HttpRule { matches: matches(host), port: 80, tls: None };
+    let rule = |host| HttpRule::plain(matches(host), 80);
     spec.http = host.map(rule).into_iter().collect();
     spec
 }

@@ -246,7 +246,7 @@ fn names_are_validated_when_parsed() {
 }
 
 fn rule(host: &str, path: &str, port: u16) -> HttpRule {
-    HttpRule { matches: HttpMatch { host: Some(host.into()), path: path.into() }, port, tls: None }
+    HttpRule::plain(HttpMatch { host: Some(host.into()), path: path.into() }, port)
 }
 
 #[test]

@@ -6,14 +6,19 @@ use crate::limits::{
     HTTP_WRITE_TIMEOUT,
 };
 use crate::sockets::PortBinding;
+use model::AcmeChallenge;
 use model::limits::{HTTP_PORT, HTTPS_PORT};
 use rustls::server::ResolvesServerCert;
+use rustls::sign::CertifiedKey;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Replaces the certificates of services; see [`HttpSettings::take`].
 pub type InstallCertificates = Arc<dyn Fn(&[CertificatePair]) -> bool + Send + Sync>;
+
+/// Returns whether a host has a certificate that has not expired.
+type HasValidCertificate = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
 /// Settings of the HTTP listeners that services share.
 #[derive(Clone)]
@@ -28,6 +33,10 @@ pub struct HttpSettings {
     /// Replaces the certificates of services that `certificates` finds. Returns whether any certificate is
     /// available; until then there is no HTTPS listener.
     pub install_certificates: Option<InstallCertificates>,
+    /// Decides the redirects that depend on a certificate. Without it there are none.
+    pub has_valid_certificate: Option<HasValidCertificate>,
+    /// Creates the certificate that answers a TLS-ALPN-01 challenge.
+    pub challenge_certificate: Option<fn(&AcmeChallenge) -> Option<CertifiedKey>>,
     /// Timeouts for clients and replicas.
     pub timeouts: HttpTimeouts,
 }
@@ -39,6 +48,8 @@ impl Default for HttpSettings {
             https: PortBinding::tcp(HTTPS_PORT, None),
             certificates: None,
             install_certificates: None,
+            has_valid_certificate: None,
+            challenge_certificate: None,
             timeouts: HttpTimeouts::default(),
         }
     }

@@ -5,7 +5,7 @@ use crate::config::{CertificatePair, Config, EdgeEvent};
 use crate::control::{Link, PublishedPort};
 use crate::ingress::backends::BackendPool;
 use crate::ingress::counters::{Counters, increment};
-use crate::ingress::http::{HttpListeners, HttpRoutes};
+use crate::ingress::http::{Challenges, HttpListeners, HttpRoutes};
 use crate::ingress::peer;
 use crate::ingress::peer_listener::PeerLimits;
 use crate::ingress::port_listener::{PortListener, PortTarget};
@@ -51,6 +51,7 @@ pub(crate) struct Ingress {
     proxy_header_reported_at: AtomicU64,
     /// HTTP rules with their replicas, and the listeners of the shared HTTP ports.
     pub(crate) http_routes: HttpRoutes,
+    pub(crate) challenges: Arc<Challenges>,
     pub(crate) http_listeners: HttpListeners,
     client_limiter: Arc<ConcurrencyLimiter<IpAddr>>,
     request_limiter: Arc<ConcurrencyLimiter<IpAddr>>,
@@ -99,6 +100,7 @@ impl Ingress {
             for_peers: Counters::default(),
             rejected_connections: AtomicU64::new(0),
             http_routes: HttpRoutes::new(),
+            challenges: Arc::default(),
             http_listeners: HttpListeners::default(),
             open_connections: Arc::default(),
             next_worker_index: AtomicUsize::new(0),
@@ -119,6 +121,7 @@ impl Ingress {
             return false;
         }
         self.update_backend_pools(&view);
+        self.challenges.update(&view, &self.config.http);
         let http_replicas = self.http_routes.update(&view);
         let replicas = http_replicas.clone().unwrap_or_default();
         self.workers.iter().for_each(|worker| worker.http_connections.set_serving(&replicas));

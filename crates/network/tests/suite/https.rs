@@ -2,12 +2,13 @@
 
 use crate::support::*;
 use crate::web::*;
-use model::HttpMatch;
+use model::{AcmeChallenge, ChallengeKind, HttpMatch};
 use network::{CertificatePair, PortState};
 use rustls::pki_types::{PrivateKeyDer, ServerName};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use tokio_rustls::TlsConnector;
 
@@ -91,6 +92,53 @@ async fn http_requests_are_redirected_to_https() {
         }
     }
     assert_eq!(replica.requests().len(), 2);
+}
+
+#[tokio::test]
+async fn a_redirect_can_depend_on_a_valid_certificate() {
+    let target = free_port();
+    let _replica = HttpReplica::start(1, target);
+    let is_valid = Arc::new(AtomicBool::new(false));
+    let shared = Arc::clone(&is_valid);
+    let (edge, port, _folder) = edge_with(|config| {
+        let check = move |host: &str| host == "shop.example" && shared.load(Ordering::Relaxed);
+        config.http.has_valid_certificate = Some(Arc::new(check));
+    })
+    .await;
+    let mut site = http_route("web", target, &[("shop.example", "/")], &serving(&[1]));
+    site.https.redirects_if_certified = site.matches.clone();
+    site.https.hsts = vec![(site.matches[0].clone(), 60)];
+    edge.serve(http_view(1, &[site]));
+    let (status, answer) = get(port, "shop.example", "/").await;
+    assert_eq!(status, 200, "{answer}");
+    assert!(!answer.contains("strict-transport-security"), "not over plain HTTP: {answer}");
+    is_valid.store(true, Ordering::Relaxed);
+    assert_eq!(get(port, "shop.example", "/").await.0, 308);
+}
+
+#[tokio::test]
+async fn the_edge_answers_its_own_challenges_and_forwards_others() {
+    let target = free_port();
+    let replica = HttpReplica::start(1, target);
+    let (edge, port, _folder) = edge_with(|_| {}).await;
+    let rules = [("shop.example", "/api"), ("other.example", "/")];
+    let mut site = http_route("web", target, &rules, &serving(&[1]));
+    site.https.challenges = vec![AcmeChallenge {
+        host: "shop.example".into(),
+        kind: ChallengeKind::Http01,
+        token: "abc".into(),
+        key_authorization: "abc.key".into(),
+    }];
+    edge.serve(http_view(1, std::slice::from_ref(&site)));
+    let path = "/.well-known/acme-challenge/abc";
+    let (status, answer) = get(port, "SHOP.example", path).await;
+    assert!(status == 200 && answer.ends_with("\r\n\r\nabc.key"), "{answer}");
+    assert_eq!(get(port, "shop.example", &format!("{path}d")).await.0, 404, "no rule matches");
+    assert_eq!(get(port, "other.example", path).await.0, 200);
+    assert_eq!(replica.requests().len(), 1);
+    site.https.challenges.clear();
+    edge.serve(http_view(2, &[site]));
+    assert_eq!(get(port, "shop.example", path).await.0, 404);
 }
 
 #[tokio::test]

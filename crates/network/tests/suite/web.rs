@@ -153,6 +153,7 @@ pub(crate) fn http_route(
         port,
         matches: rules.iter().map(rule).collect(),
         https_redirects: vec![],
+        https: model::RouteHttps::default(),
         certificates: vec![],
         backends: backends.to_vec(),
         unavailable: false,

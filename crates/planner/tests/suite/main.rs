@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on ends")]
 
 mod autoscale;
+mod certificates;
 mod colocation;
 mod dependencies;
 mod jobs;

@@ -1,6 +1,7 @@
 //! The shared HTTP and HTTPS ports, which every node opens while any service has HTTP rules.
 
 use crate::control::HttpPort;
+use crate::ingress::http::challenges::{CHALLENGE_PROTOCOL, ChallengeResolver};
 use crate::ingress::http::connection::serve;
 use crate::ingress::http::request::ClientInfo;
 use crate::ingress::port_listener::{ClientConnection, PortListener, PortTarget};
@@ -9,7 +10,6 @@ use crate::limits::HANDSHAKE_TIMEOUT;
 use crate::sockets::{self, PortBinding};
 use crate::sync::lock;
 use rustls::ServerConfig;
-use rustls::server::ResolvesServerCert;
 use std::sync::{Arc, Mutex};
 use tokio_rustls::TlsAcceptor;
 
@@ -68,10 +68,10 @@ impl ListenerState {
             let bind = settings.http;
             self.http = Some((bind, PortListener::open(ingress, bind, PortTarget::Http(None))));
         }
-        if !self.has_routes || !self.has_certificate {
+        if !self.has_routes || !(self.has_certificate || ingress.challenges.need_https()) {
             self.https = None;
         } else if self.https.is_none()
-            && let Some(acceptor) = settings.certificates.as_ref().and_then(acceptor)
+            && let Some(acceptor) = acceptor(ingress)
         {
             let (bind, target) = (settings.https, PortTarget::Http(Some(acceptor)));
             self.https = Some((bind, PortListener::open(ingress, bind, target)));
@@ -80,13 +80,14 @@ impl ListenerState {
 }
 
 /// Creates a TLS acceptor for any client, with HTTP/2 or HTTP/1.1 selected by ALPN (RFC 7301).
-fn acceptor(certificates: &Arc<dyn ResolvesServerCert>) -> Option<TlsAcceptor> {
+fn acceptor(ingress: &Ingress) -> Option<TlsAcceptor> {
+    let regular = ingress.config.http.certificates.clone()?;
+    let resolver = ChallengeResolver { challenges: Arc::clone(&ingress.challenges), regular };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config =
         ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let mut config =
-        config.ok()?.with_no_client_auth().with_cert_resolver(Arc::clone(certificates));
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    let mut config = config.ok()?.with_no_client_auth().with_cert_resolver(Arc::new(resolver));
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), CHALLENGE_PROTOCOL.to_vec()];
     Some(TlsAcceptor::from(Arc::new(config)))
 }
 
@@ -101,8 +102,10 @@ pub(crate) async fn accept_client(
     sockets::set_keepalive_and_nodelay(&tcp);
     let client = ClientInfo { address: addresses.source.ip(), tls: tls.is_some(), _slot: permit };
     let Some(tls) = tls else { return serve(ingress, worker, client, tcp).await };
-    // TLS itself reports a failed handshake to the client.
-    if let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(tcp)).await {
+    // TLS itself reports a failed handshake to the client. A challenge ends with the handshake.
+    if let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(tcp)).await
+        && stream.get_ref().1.alpn_protocol() != Some(CHALLENGE_PROTOCOL)
+    {
         serve(ingress, worker, client, stream).await;
     }
 }

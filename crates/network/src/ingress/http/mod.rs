@@ -3,12 +3,13 @@
 //! Path of a request: `listeners` accepts the client, `connection` speaks HTTP/1 or HTTP/2 with it, `request`
 //! finds the route ([`Router`]), and `forward` sends the request to a replica over a new connection or one from
 //! `pool`. `websocket` forwards upgraded connections. `request_target` and `headers` validate requests, and
-//! `client_activity` ends connections of clients that are too slow.
+//! `client_activity` ends connections of clients that are too slow. `challenges` answers an ACME issuer.
 //!
 //! Each message is parsed and written anew, never copied as received, so no message that two servers could
 //! interpret differently reaches a replica.
 
 mod body;
+mod challenges;
 mod client_activity;
 mod connection;
 mod counters;
@@ -22,6 +23,7 @@ mod router;
 mod routes;
 mod websocket;
 
+pub(crate) use challenges::Challenges;
 pub(crate) use listeners::{HttpListeners, accept_client};
 pub(crate) use pool::ConnectionPool;
 #[cfg(any(test, feature = "exercise"))]

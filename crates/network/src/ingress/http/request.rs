@@ -2,12 +2,13 @@
 
 use crate::ingress::counters::{OpenGauge, increment};
 use crate::ingress::http::body::{ReplicaBody, RequestBody, ResponseBody, ResponseResources};
+use crate::ingress::http::challenges::CHALLENGE_PATH;
 use crate::ingress::http::client_activity::ActiveRequest;
 use crate::ingress::http::forward::{ForwardError, ReplicaResponse, forward};
 use crate::ingress::http::headers::{self, ForwardedHeaders};
 use crate::ingress::http::pool::ReplicaProtocol;
 use crate::ingress::http::request_target::{RequestTarget, request_target};
-use crate::ingress::http::routes::ActiveRoute;
+use crate::ingress::http::routes::{ActiveRoute, HttpsPolicy};
 use crate::ingress::http::websocket;
 use crate::ingress::state::{ConnectionPermit, Ingress};
 use crate::sync::Permit;
@@ -15,7 +16,7 @@ use bytes::Bytes;
 use hyper::body::{Body, Incoming};
 use hyper::header::{
     CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderValue, LOCATION, RETRY_AFTER,
-    TRANSFER_ENCODING,
+    STRICT_TRANSPORT_SECURITY, TRANSFER_ENCODING,
 };
 use hyper::http::request::Parts;
 use hyper::http::uri::{Authority, PathAndQuery, Scheme};
@@ -25,10 +26,6 @@ use model::limits::HTTPS_PORT;
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
-
-/// Path of ACME challenges (RFC 8555 §8.3). Certificate authorities request them over plain HTTP, so they are
-/// never redirected.
-const CHALLENGES: &str = "/.well-known/acme-challenge/";
 
 /// The client's connection, as its requests see it.
 #[derive(Debug)]
@@ -48,6 +45,8 @@ enum Rejection {
     Error(ErrorResponse),
     /// The client is redirected to HTTPS (RFC 9110 §15.4.9).
     RedirectToHttps(HeaderValue),
+    /// The edge answers an ACME challenge with this text.
+    Challenge(String),
 }
 
 impl From<ErrorResponse> for Rejection {
@@ -63,6 +62,8 @@ struct PreparedRequest {
     retry_request: Option<Request<()>>,
     protocol: ReplicaProtocol,
     websocket: Option<OnUpgrade>,
+    /// `max-age` of `Strict-Transport-Security` in the response.
+    hsts_seconds: Option<u32>,
 }
 
 /// Handles one request. There is always a response; the edge creates one if no replica responds.
@@ -110,15 +111,22 @@ async fn respond(
             response.headers_mut().insert(LOCATION, location);
             return response;
         }
+        Err(Rejection::Challenge(answer)) => {
+            return Response::new(ResponseBody::Text(Some(answer.into())));
+        }
     };
-    let route = Arc::clone(&prepared.route);
+    let (route, hsts_seconds) = (Arc::clone(&prepared.route), prepared.hsts_seconds);
     increment(&route.pool.counters.total);
     let response =
         send_to_replica(&ingress, worker, &client, prepared, active_request, permit, &id).await;
-    let response = response.unwrap_or_else(|error| {
+    let mut response = response.unwrap_or_else(|error| {
         increment(&route.request_counters.failed);
         text_response(error_response(&error), &id)
     });
+    // The service's own header wins, because it may have more directives.
+    if let Some(Ok(value)) = hsts_seconds.map(|s| HeaderValue::try_from(format!("max-age={s}"))) {
+        response.headers_mut().entry(STRICT_TRANSPORT_SECURITY).or_insert(value);
+    }
     route
         .request_counters
         .record(response.status().as_u16(), ingress.clock.elapsed().saturating_sub(started_at));
@@ -143,10 +151,13 @@ fn prepare_request(
     let target =
         request_target(&head).map_err(|error| ErrorResponse(StatusCode::BAD_REQUEST, error))?;
     check_transfer_encoding(&head)?;
+    if let Some(answer) = ingress.challenges.http_answer(&target) {
+        return Err(Rejection::Challenge(answer));
+    }
     let route = ingress.http_routes.route(&target);
-    let (route, https_only) =
+    let (route, policy) =
         route.ok_or(ErrorResponse(StatusCode::NOT_FOUND, "no service for this host and path"))?;
-    if https_only && !tls && !target.path.starts_with(CHALLENGES) {
+    if !tls && needs_redirect(ingress, policy, &target) {
         return Err(Rejection::RedirectToHttps(https_location(ingress, &target, &head)?));
     }
     let grpc = head.headers.get(CONTENT_TYPE).is_some_and(is_grpc);
@@ -187,7 +198,18 @@ fn prepare_request(
         retry_request,
         protocol,
         websocket,
+        hsts_seconds: policy.hsts_seconds.filter(|_| tls),
     })
+}
+
+/// Returns whether a plain HTTP request is redirected to HTTPS.
+fn needs_redirect(ingress: &Ingress, policy: HttpsPolicy, target: &RequestTarget) -> bool {
+    let is_certified = || {
+        let check = ingress.config.http.has_valid_certificate.as_ref();
+        check.zip(target.host.as_deref()).is_some_and(|(check, host)| check(host))
+    };
+    (policy.redirect || policy.redirect_if_certified && is_certified())
+        && !target.path.starts_with(CHALLENGE_PATH)
 }
 
 /// Returns whether a content type is gRPC, which requires HTTP/2 on the whole path. `application/grpc-web`
@@ -254,7 +276,7 @@ async fn send_to_replica(
     permit: Permit<IpAddr>,
     id: &HeaderValue,
 ) -> Result<Response<ResponseBody>, ForwardError> {
-    let PreparedRequest { route, request, retry_request, protocol, websocket } = prepared;
+    let PreparedRequest { route, request, retry_request, protocol, websocket, .. } = prepared;
     let open = OpenGauge::new(&route.pool.counters.open);
     let reply = forward(ingress, worker, &route, protocol, request, retry_request).await?;
     drop(open);

@@ -7,7 +7,7 @@ use crate::ingress::http::request_target::RequestTarget;
 use crate::ingress::http::router::Router;
 use crate::view::EdgeView;
 use hyper::header::HeaderValue;
-use model::{ProjectName, ServiceName, TaskId, Time};
+use model::{HttpMatch, HttpRoute, ProjectName, ServiceName, TaskId, Time};
 use rustls::crypto::ring;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,12 +22,34 @@ pub(crate) struct ActiveRoute {
     pub(crate) request_counters: RequestCounters,
 }
 
+/// What a rule asks for regarding HTTPS.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct HttpsPolicy {
+    /// Plain HTTP requests are always redirected.
+    pub(crate) redirect: bool,
+    /// Plain HTTP requests are redirected while their host has a valid certificate.
+    pub(crate) redirect_if_certified: bool,
+    /// `max-age` of `Strict-Transport-Security`.
+    pub(crate) hsts_seconds: Option<u32>,
+}
+
+impl HttpsPolicy {
+    fn of(route: &HttpRoute, rule: &HttpMatch) -> Self {
+        let hsts = route.https.hsts.iter().find(|(matches, _)| matches == rule);
+        Self {
+            redirect: route.https_redirects.contains(rule),
+            redirect_if_certified: route.https.redirects_if_certified.contains(rule),
+            hsts_seconds: hsts.map(|(_, seconds)| *seconds),
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 struct RoutingTable {
     router: Router,
     routes: Vec<Arc<ActiveRoute>>,
-    /// For each rule of the router: the index of its route, and whether requests must use HTTPS.
-    rules: Vec<(usize, bool)>,
+    /// For each rule of the router: the index of its route, and its policy.
+    rules: Vec<(usize, HttpsPolicy)>,
 }
 
 /// HTTP state shared by all requests.
@@ -81,7 +103,7 @@ impl HttpRoutes {
         }
         let rules_of_routes = view.http_routes.iter().enumerate();
         let rules_of_routes = rules_of_routes.flat_map(|(i, route)| {
-            route.matches.iter().map(move |rule| (rule, (i, route.https_redirects.contains(rule))))
+            route.matches.iter().map(move |rule| (rule, (i, HttpsPolicy::of(route, rule))))
         });
         let (matches, rules): (Vec<_>, Vec<_>) = rules_of_routes.unzip();
         let router = Router::new(matches.into_iter().zip(0..));
@@ -92,12 +114,12 @@ impl HttpRoutes {
         (!view.http_routes.is_empty()).then_some(serving)
     }
 
-    /// Returns the route of a request, and whether it must use HTTPS.
-    pub(crate) fn route(&self, target: &RequestTarget) -> Option<(Arc<ActiveRoute>, bool)> {
+    /// Returns the route of a request, and the policy of its rule.
+    pub(crate) fn route(&self, target: &RequestTarget) -> Option<(Arc<ActiveRoute>, HttpsPolicy)> {
         let snapshot = self.snapshot();
         let rule = snapshot.router.route(target.host.as_deref(), &target.path)?;
-        let &(route, https_only) = snapshot.rules.get(rule)?;
-        Some((Arc::clone(snapshot.routes.get(route)?), https_only))
+        let &(route, policy) = snapshot.rules.get(rule)?;
+        Some((Arc::clone(snapshot.routes.get(route)?), policy))
     }
 
     /// Calls `action` for the replicas of each route.
