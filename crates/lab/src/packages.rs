@@ -9,7 +9,7 @@ use std::{
 };
 
 /// Each program with its Debian package.
-const REQUIRED_PROGRAMS: [(&str, &str); 16] = [
+const REQUIRED_PROGRAMS: [(&str, &str); 17] = [
     ("dockerd", "docker.io"),
     ("docker", "docker.io"),
     ("ip", "iproute2"),

@@ -22,7 +22,6 @@ impl State {
         self.check_schedule_count(deploy)?;
         self.check_ports(deploy)?;
         self.check_http_rules(name, &deploy.spec.services)?;
-        self.check_auto_tls_hosts(&deploy.spec)?;
         dependencies::check(&deploy.spec.services)?;
         self.check_contents(deploy)?;
         let joined = self.resolve_external_networks(deploy)?;
@@ -316,6 +315,7 @@ impl State {
     }
 
     fn check_limits(&self, deploy: &Deploy) -> Result<(), Refusal> {
+        self.check_auto_tls_hosts(&deploy.spec)?;
         let limit = |what: &str, limit: usize| Refusal::LimitExceeded {
             what: what.into(),
             limit: limit as u64,
