@@ -132,6 +132,8 @@ fn feature_tests(shared: &SharedCluster) -> Vec<Trial> {
         ),
         shared.test("read_only_files_reach_every_node", bundles::read_only_files_reach_every_node),
         shared.test("written_files_are_kept", bundles::written_files_are_kept),
+        shared.test("replicas_follow_changed_files", bundles::replicas_follow_changed_files),
+        shared.test("database_files_stay_in_place", bundles::database_files_stay_in_place),
         shared.test(
             "volumes_of_docker_compose_are_found",
             bundles::volumes_of_docker_compose_are_found,

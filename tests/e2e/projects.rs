@@ -128,7 +128,7 @@ pub(crate) fn several_files(cluster: &Cluster) -> TestResult {
     fake_images::load(cluster, &fake_images::OVERRIDE)?;
     let version = [("API_VERSION", "7")];
     let output = run_in_project(cluster, "override", &["deploy"], &version)?;
-    let note = "`.` is copied to a volume";
+    let note = "`.` is copied to every node that needs it";
     assert!(output.text.contains(note) && output.text.contains("port 8080"), "{}", output.text);
     assert_eq!(output.code, Some(1), "the shared app has the port of the development file");
     let files = ["deploy", "-f", "compose.yaml", "-f", "compose.prod.yaml"];

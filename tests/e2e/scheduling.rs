@@ -126,7 +126,7 @@ pub(crate) fn fault_34_foreign_process(cluster: &Cluster) -> TestResult {
     Ok(())
 }
 
-/// A global service runs once per node. A missing source of a bind mount is an error and is not created.
+/// A global service runs once per node. A missing source of a read-only bind mount is an error and is not created.
 pub(crate) fn global_services_and_binds(cluster: &Cluster) -> TestResult {
     deploy_detached(cluster, "every", "deploy: {mode: global}")?;
     let replicas = cluster.wait_for_replicas(1, ("every", "it"), 3, None)?;
@@ -137,7 +137,7 @@ pub(crate) fn global_services_and_binds(cluster: &Cluster) -> TestResult {
     cluster.undeploy(1, "every")?;
 
     let source = cluster.options().root.join("no-such-source");
-    deploy_detached(cluster, "bound", &format!("volumes: [\"{}:/data\"]", source.display()))?;
+    deploy_detached(cluster, "bound", &format!("volumes: [\"{}:/data:ro\"]", source.display()))?;
     let reason = cluster.wait_for_reason("bound", |r| r.contains("no-such-source"))?;
     note(&reason);
     assert!(!source.exists(), "the missing source was created");

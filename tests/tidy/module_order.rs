@@ -14,7 +14,16 @@ pub(crate) const ORDERS: [Order; 3] = [
     Order {
         folder: "crates/clusterd/src/",
         levels: &[
-            &["clock", "config", "data_dir", "task_group", "applied_index", "bundle", "logging"],
+            &[
+                "clock",
+                "config",
+                "data_dir",
+                "task_group",
+                "applied_index",
+                "bundle",
+                "bundle_store",
+                "logging",
+            ],
             &["transport"],
             &["manager_driver"],
             &["node"],

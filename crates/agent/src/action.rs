@@ -269,6 +269,8 @@ pub struct ContainerConfig {
     pub network: ContainerNetwork,
     /// Mounts, in the order of the Compose file.
     pub mounts: Vec<ContainerMount>,
+    /// Sources of bind mounts that the engine creates if they are missing.
+    pub folders_to_create: Vec<String>,
     /// Secrets and configs. They must exist on the node before the container is created, and are mounted
     /// read-only.
     pub files: Vec<ContentFile>,

@@ -43,6 +43,13 @@ const WORKING_COPY: &str = "content";
 /// Maximum length of a host name on Linux (`HOST_NAME_MAX`, see `sethostname(2)`).
 const MAX_HOSTNAME_LENGTH: usize = 64;
 
+impl ContentDirectories {
+    /// Returns the path of the files of a working copy.
+    pub fn working_copy(&self, project: &ProjectName, volume: &VolumeName) -> String {
+        format!("{}/{project}/{volume}/{WORKING_COPY}", self.working_copies)
+    }
+}
+
 /// Returns the configuration of an assignment's container, without the containers it shares resources with.
 pub fn container_config(
     cluster: &ClusterId,
@@ -71,6 +78,7 @@ pub fn container_config(
         shared_containers: Vec::new(),
         network: network(cluster, assignment, replica),
         mounts: container.mounts.iter().map(|m| mount(cluster, assignment, m)).collect(),
+        folders_to_create: folders_to_create(assignment),
         files: files(assignment, folders),
         ports: spec.host_ports().copied().collect(),
         stop_grace_period: container.stop_grace_period.unwrap_or(DEFAULT_GRACE),
@@ -191,16 +199,20 @@ fn mount(cluster: &ClusterId, assignment: &Assignment, mount: &Mount) -> Contain
     }
 }
 
+/// Returns the host folders that have never existed. A folder that had data is not replaced by an empty one.
+fn folders_to_create(assignment: &Assignment) -> Vec<String> {
+    let folders = assignment.spec.host_folders.iter().filter(|folder| folder.node.is_none());
+    let new = folders.filter(|folder| !assignment.volumes_with_data.contains(&folder.volume));
+    new.map(|folder| folder.host_path.clone()).collect()
+}
+
 /// Returns the secrets, configs and bundles of a task as files, numbered as in the spec.
 fn files(assignment: &Assignment, folders: &ContentDirectories) -> Vec<ContentFile> {
     let task = assignment.task;
     let files = assignment.spec.container.files.iter().enumerate();
     let file = files.map(|(number, file)| {
         let path = match (file.content.kind, file.working_copy()) {
-            (_, Some(copy)) => {
-                let (project, volume) = (&assignment.project, &copy.volume);
-                format!("{}/{project}/{volume}/{WORKING_COPY}", folders.working_copies)
-            }
+            (_, Some(copy)) => folders.working_copy(&assignment.project, &copy.volume),
             (ContentKind::Secret, _) => format!("{}/{task}/{number}", folders.secrets),
             (ContentKind::Config | ContentKind::Bundle, _) => {
                 format!("{}/{task}/{number}", folders.configs)

@@ -7,6 +7,7 @@
 mod convert;
 mod encoding;
 mod error_info;
+mod machine;
 mod service_router;
 
 #[expect(missing_docs, reason = "generated; the protocol files hold the documentation")]
@@ -18,6 +19,7 @@ pub mod v1 {
 pub use convert::*;
 pub use encoding::*;
 pub use error_info::*;
+pub use machine::machine_id;
 pub use service_router::ServiceRouter;
 
 /// Metadata key of a refusal that the cluster decided for this request id. The result of every earlier attempt with the

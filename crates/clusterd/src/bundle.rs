@@ -59,15 +59,6 @@ pub(crate) fn without_times(archive: &[u8]) -> io::Result<Vec<u8>> {
     Ok(files)
 }
 
-/// Whether an archive has only an empty folder. `clusterctl` packs one if the source of a mount does not exist.
-pub(crate) fn is_empty_folder(archive: &[u8]) -> io::Result<bool> {
-    let plain = decompress(archive)?;
-    let mut archive = Archive::new(&plain[..]);
-    let mut entries = archive.entries()?;
-    let is_folder = entries.next().transpose()?.is_some_and(|e| e.header().entry_type().is_dir());
-    Ok(is_folder && entries.next().is_none())
-}
-
 /// Unpacks the file or folder of an archive to `path`, which does not exist yet. It is renamed into place
 /// when it is complete. Entries cannot lead out of it.
 pub(crate) fn unpack(archive: &[u8], path: &Path) -> io::Result<()> {

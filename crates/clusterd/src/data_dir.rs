@@ -10,6 +10,7 @@
 //! | `mesh.key`      | 0600 | decrypts traffic from other nodes on an encrypted container network |
 //! | `view`          | 0600 | the agent's last view |
 //! | `raft/`         | 0700 | managers only: log, vote and snapshots |
+//! | `bundles/`      | 0700 | managers only: large bundles, encrypted, by version |
 //! | `configs/`      | 0700 | configs and bundles of containers, one directory per task |
 //! | `folders/`      | 0700 | files of projects that containers can write to, by project and volume |
 //! | `edge/`         | 0700 | the last view that the edge served, and its socket |
@@ -70,6 +71,10 @@ impl DataDir {
 
     pub(crate) fn raft(&self) -> PathBuf {
         self.root.join("raft")
+    }
+
+    pub(crate) fn bundles(&self) -> PathBuf {
+        self.root.join("bundles")
     }
 
     /// Returns the path for a log that will replace the current one. Deletes the remains of an earlier
@@ -216,9 +221,9 @@ impl DataDir {
                     .with_context(|| format!("cannot remove {}", file.display()))?;
             }
         }
-        if self.raft().exists() {
-            fs::remove_dir_all(self.raft())
-                .with_context(|| format!("cannot remove {}", self.raft().display()))?;
+        for directory in [self.raft(), self.bundles()].iter().filter(|path| path.exists()) {
+            fs::remove_dir_all(directory)
+                .with_context(|| format!("cannot remove {}", directory.display()))?;
         }
         Ok(())
     }

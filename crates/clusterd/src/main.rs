@@ -8,7 +8,7 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | `clock`, `config`, `data_dir`, `task_group`, `applied_index`, `bundle`, `logging` | what every other module needs |
+//! | `clock`, `config`, `data_dir`, `task_group`, `applied_index`, `bundle`, `bundle_store`, `logging` | what every other module needs |
 //! | `transport` | addresses, connections over mutual TLS, and who may call what |
 //! | `manager_driver` | drives `manager::Manager` on a node that holds the replicated log |
 //! | `node` | state shared by the parts of one membership |
@@ -25,6 +25,7 @@ mod admin;
 mod agent_driver;
 mod applied_index;
 mod bundle;
+mod bundle_store;
 mod clock;
 mod config;
 mod daemon;

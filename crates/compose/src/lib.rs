@@ -43,17 +43,19 @@ pub use canonical::canonical;
 pub use diagnostics::key_report::{Finding, KeyReport, KeyStatus};
 pub use diagnostics::{Diagnostic, Diagnostics, Severity, render};
 pub use keys::{KeyRule, key_rules};
+pub use project::bundles::folder_volume;
 pub use project::name::name_of_folder;
+pub use reader::host_path::is_ordinary_host_path;
 pub use reader::results::{Build, BuildSecret, Contents};
-pub use reader::{PackFiles, PackedFiles, ReadFile};
+pub use reader::{DeployedFolders, ExamineSource, MountedSource, ReadFile};
 pub use yaml::source_file::SourceFile;
 
 use diagnostics::{DiagnosticLog, Location};
 use limits::MAX_COMPOSE_BYTES;
-use model::{ContentSource, Privilege, ProjectName, ProjectSpec};
+use model::{Privilege, ProjectName, ProjectSpec};
 use project::name;
 use reader::files::ProjectFiles;
-use reader::{Deployer, LoadOptions, Profiles, Reader, host_path};
+use reader::{Deployer, LoadOptions, Profiles, Reader};
 use sources::{SourceLoader, UsageCounters};
 use std::collections::{BTreeMap, BTreeSet};
 use yaml::interpolation::Variables;
@@ -81,9 +83,11 @@ pub struct Input<'a> {
     /// The path is relative to the project folder and has no `..`, unless [`Input::allow_host`] is set. The
     /// function must refuse links that leave the folder.
     pub read_file: ReadFile<'a>,
-    /// Packs a file or folder that services mount, so that it can be shipped to every node. The path is
-    /// as for [`Input::read_file`], and `.` for the project folder itself.
-    pub pack_files: PackFiles<'a>,
+    /// Examines a file or folder that services mount and that is shipped to the nodes. The path is as for
+    /// [`Input::read_file`], `.` for the project folder itself, or starts with `~`.
+    pub examine_source: ExamineSource<'a>,
+    /// Files and folders that have a volume in the cluster. They never become plain paths of a node.
+    pub deployed_folders: DeployedFolders,
     /// Keys to ignore although they are refused (`--ignore`).
     pub ignore: BTreeSet<String>,
     /// Whether containers may get access to their hosts without a grant, and whether files outside of the
@@ -110,7 +114,8 @@ impl Default for Input<'_> {
             environment: BTreeMap::new(),
             dotenv: Vec::new(),
             read_file: &|_| Ok(None),
-            pack_files: &|_| Ok(PackedFiles::default()),
+            examine_source: &|_| Ok(MountedSource::Missing),
+            deployed_folders: DeployedFolders::new(),
             ignore: BTreeSet::new(),
             allow_host: false,
             grants: BTreeMap::new(),
@@ -135,27 +140,10 @@ pub struct Loaded {
     pub key_report: KeyReport,
     /// Images to build.
     pub images_to_build: Vec<Build>,
-    /// Contents of secrets, configs and bundles from the deployer's files and variables.
+    /// Contents of secrets and configs from the deployer's files and variables.
     pub contents: Contents,
     /// Absolute path of the project folder.
     pub folder: String,
-}
-
-impl Loaded {
-    /// Returns the absolute paths of existing files and folders that become volumes when they are deployed for
-    /// the first time.
-    pub fn paths_to_copy(&self) -> BTreeSet<String> {
-        let files = self.spec.services.values().flat_map(|spec| &spec.container.files);
-        let copied = files.filter(|file| file.working_copy().is_some());
-        let sources = copied.filter_map(|file| self.spec.contents.get(&file.content));
-        let paths = sources.filter_map(|source| match source {
-            ContentSource::File(path) => {
-                Some(host_path::normalize(&format!("{}/{path}", self.folder)))
-            }
-            _ => None,
-        });
-        paths.collect()
-    }
 }
 
 /// The result of checking the files of a project.
@@ -250,7 +238,7 @@ pub fn check(input: Input<'_>) -> Report {
         folder: &input.folder,
         home: input.environment.get("HOME").map(String::as_str),
         read: input.read_file,
-        pack: input.pack_files,
+        examine: input.examine_source,
         allow_outside: input.allow_host,
     };
     let profiles = Profiles {
@@ -267,6 +255,7 @@ pub fn check(input: Input<'_>) -> Report {
             files,
             variables: variables.clone(),
             built_images: input.built_images,
+            deployed_folders: input.deployed_folders,
         }),
     };
     let mut reader = Reader::new(options, log);

@@ -8,6 +8,7 @@
 //! Start with [`Engine`], then read `execute.rs` for the actions, `containers/inspect.rs` for the state of
 //! containers, and `events.rs`.
 
+mod bind_mounts;
 mod containers;
 mod engine;
 mod error;
@@ -21,6 +22,7 @@ mod registry_login;
 mod volume_list;
 mod volumes;
 
+pub use bind_mounts::ForeignMount;
 pub use containers::attach::AttachedContainer;
 pub use containers::exec::{Exec, ExecOutput, ExecRequest};
 pub use containers::logs::{LogLine, LogRequest, LogSource};

@@ -56,6 +56,7 @@ impl Command {
             {
                 AUTOSCALING
             }
+            Self::ReportCopies(_) => BUNDLES,
             Self::ChangeVolume(_) => VOLUME_IDENTITY,
             Self::Restart(_) | Self::RunJob(_) => SCHEDULES,
             Self::Rebalance(_) => REBALANCING,
@@ -78,7 +79,8 @@ fn level_of_change(change: &Change) -> u32 {
 /// Older releases ignore fields that they do not know, and would deploy something else than requested.
 fn level_of(deploy: &Deploy) -> u32 {
     let has_bundles = |spec: &ServiceSpec| {
-        spec.container.files.iter().any(|f| f.content.kind == ContentKind::Bundle)
+        !spec.host_folders.is_empty()
+            || spec.container.files.iter().any(|f| f.content.kind == ContentKind::Bundle)
     };
     if deploy.spec.services.values().any(|spec| has_bundles(spec)) {
         return BUNDLES;

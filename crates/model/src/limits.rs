@@ -63,14 +63,16 @@ pub const MAX_COMPOSE_BYTES: usize = 1024 * 1024;
 /// Size of a secret or config, in bytes.
 pub const MAX_CONTENT_BYTES: usize = 500 * 1024;
 /// Size of a bundle, in bytes: an archive of the files that lie beside a Compose file.
-pub const MAX_BUNDLE_BYTES: usize = MAX_PROJECT_CONTENT_BYTES;
+pub const MAX_BUNDLE_BYTES: usize = 128 * 1024 * 1024;
+/// Size of all bundles that the managers store outside of the log, in bytes; each version counts once.
+pub const MAX_CLUSTER_BUNDLE_BYTES: usize = 512 * 1024 * 1024;
 /// Size of the files in a bundle, in bytes.
-pub const MAX_BUNDLE_FILE_BYTES: u64 = 64 * 1024 * 1024;
+pub const MAX_BUNDLE_FILE_BYTES: u64 = 100 * 1024 * 1024;
 /// Files and folders in a bundle.
-pub const MAX_BUNDLE_ENTRIES: usize = 4_096;
-/// Size of all secrets, configs and bundles of a project, in bytes.
+pub const MAX_BUNDLE_ENTRIES: usize = 20_000;
+/// Size of all secrets, configs and bundles of a project that are stored in the log, in bytes.
 pub const MAX_PROJECT_CONTENT_BYTES: usize = 2 * 1024 * 1024;
-/// Size of all secrets, configs and bundles of a cluster, in bytes; each version counts once.
+/// Size of all secrets, configs and bundles that are stored in the log, in bytes; each version counts once.
 pub const MAX_CLUSTER_CONTENT_BYTES: usize = 32 * 1024 * 1024;
 /// External secrets and configs: those that belong to no project.
 pub const MAX_EXTERNAL_CONTENTS: usize = 1_000;

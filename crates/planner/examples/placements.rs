@@ -125,6 +125,7 @@ fn deploy(state: &mut State, services: usize, replicas: usize) {
         referenced_services: Vec::new(),
         depends_on: Vec::new(),
         shares_with: Vec::new(),
+        host_folders: Vec::new(),
         one_time_job: None,
         schedule: None,
         networking: model::Networking::default(),

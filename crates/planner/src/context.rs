@@ -115,6 +115,8 @@ pub(crate) struct ServiceEntry<'a> {
     pub(crate) bases: Vec<usize>,
     /// Indexes of all services colocated with it: its bases, services based on it, and so on.
     pub(crate) colocated: Vec<usize>,
+    /// The working copy that a container has changed, and at whose home the service must run.
+    pub(crate) changed_copy: Option<&'a model::Volume>,
 }
 
 impl<'a> ServiceEntry<'a> {
@@ -167,11 +169,13 @@ impl<'a> Context<'a> {
             dependency_updated: None,
             bases: Vec::new(),
             colocated: Vec::new(),
+            changed_copy: None,
         };
         let services = state.services.values().map(group).collect();
         let mut tables = Self { state, now, settings, nodes, services, memory_refresh_at: None };
         crate::dependencies::record_dependency_updates(&mut tables);
         crate::colocation::record_colocation(&mut tables);
+        crate::working_copies::record_changed_copies(&mut tables);
         tables.add_tasks();
         tables
     }

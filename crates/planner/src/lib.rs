@@ -15,6 +15,7 @@
 //! - `rollout`: which tasks are replaced, in which order and at what pace, and when has a rollout failed?
 //! - `dependencies`: which services must start first?
 //! - `colocation`: which tasks must share a node?
+//! - `working_copies`: do writable files of the project tie a service to a node?
 //! - `placement`: on which node?
 //! - `volumes`: which volumes need another home, and which changes would separate a service from its data?
 //! - `rebalancing`: which replica moves to a less crowded node?
@@ -50,6 +51,7 @@ mod settings;
 mod task_health;
 mod volumes;
 mod voters;
+mod working_copies;
 
 pub use certificates::{
     CertificateAction, MAX_RETRY_AFTER, expires_soon, fallback_challenge, next_attempt_at,

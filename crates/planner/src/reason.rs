@@ -34,6 +34,13 @@ pub enum Reason {
         /// Another volume and its node.
         other: (VolumeKey, NodeName),
     },
+    /// The first replica is about to show whether it changes writable files of the project.
+    CopyUnconfirmed {
+        /// The volume of the files.
+        volume: VolumeKey,
+        /// The node of the first replica.
+        node: NodeName,
+    },
     /// A previous volume of the same name is still being deleted.
     VolumeBeingDeleted {
         /// The volume.
@@ -286,6 +293,9 @@ impl fmt::Display for Reason {
                 "volumes are on different nodes: {} on {}, {} on {}",
                 one.0, one.1, other.0, other.1
             ),
+            Self::CopyUnconfirmed { volume, node } => {
+                write!(f, "checking whether the replica on {node} changes {volume}")
+            }
             Self::VolumeBeingDeleted { volume, node } => {
                 write!(f, "old volume {volume} is still being deleted on {node}")
             }

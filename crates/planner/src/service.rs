@@ -14,6 +14,7 @@ use crate::task_health::{
     Disposition, disposition, is_proven_healthy, monitored_until, unreachable_cause,
 };
 use crate::volumes::lost_its_volumes;
+use crate::working_copies::tying_volume;
 use crate::{job_runs, jobs};
 use model::{
     Availability, Cause, DesiredState, Readiness, Slot, TaskId, TaskState, Time, UpdateOrder,
@@ -253,7 +254,7 @@ fn blocking_task(
 ) -> Option<Reason> {
     let of_slot = tasks.iter().filter(|e| e.task.holds_resources()).find_map(|entry| {
         let node = ctx.nodes[entry.node];
-        let stateful = svc.spec.is_stateful() || svc.spec_of(entry.task).is_stateful();
+        let stateful = tying_volume(ctx, svc, entry).is_some();
         if unreachable_cause(ctx, node).is_some() {
             let blocks = stateful && !lost_its_volumes(ctx, svc, entry);
             return blocks.then(|| unreachable_volume(ctx, svc, entry));
@@ -300,6 +301,7 @@ fn volume_held_by_removed_service(ctx: &Context<'_>, svc: &ServiceEntry<'_>) -> 
         let mut written = o.spec_of(entry.task).writable_volumes();
         let shared = entry.task.holds_resources()
             && !lost_its_volumes(ctx, o, entry)
+            && tying_volume(ctx, o, entry).is_some()
             && written.any(|v| svc.spec.writable_volumes().any(|w| w == v));
         let node = ctx.nodes[entry.node];
         shared.then(|| match unreachable_cause(ctx, node) {
@@ -313,9 +315,7 @@ fn volume_held_by_removed_service(ctx: &Context<'_>, svc: &ServiceEntry<'_>) -> 
 fn unreachable_volume(ctx: &Context<'_>, svc: &ServiceEntry<'_>, entry: &TaskEntry<'_>) -> Reason {
     let node = ctx.nodes[entry.node];
     let rejection = crate::placement::node_rejection(ctx, node).unwrap_or(crate::Rejection::Lost);
-    let spec = if svc.spec.is_stateful() { svc.spec } else { svc.spec_of(entry.task) };
-    let volume = spec.writable_volumes().next();
-    match volume {
+    match tying_volume(ctx, svc, entry) {
         Some(volume) => Reason::VolumeNodeRejected {
             volume: model::VolumeKey {
                 project: svc.service.project.clone(),

@@ -41,6 +41,9 @@ pub(crate) fn disposition(
     if !svc.spec.placement.constraints.is_empty() && !satisfies_constraints(node, svc.spec) {
         return Disposition::Replace(Cause::ConstraintNotMet(node.id));
     }
+    if let Some(volume) = svc.changed_copy.filter(|volume| volume.home != node.id) {
+        return Disposition::Replace(Cause::FilesChangedOn(volume.home));
+    }
     if !svc.is_current(entry.task) {
         return Disposition::Replace(Cause::Update { generation: svc.service.generation });
     }
@@ -92,6 +95,7 @@ pub(crate) fn is_reliable(ctx: &Context<'_>, node: &Node) -> bool {
 pub(crate) fn may_stay(svc: &ServiceEntry<'_>, node: &Node, task: &Task) -> bool {
     svc.bases.is_empty()
         && svc.is_up_to_date(task)
+        && svc.changed_copy.is_none_or(|volume| volume.home == node.id)
         && (svc.spec.placement.constraints.is_empty() || satisfies_constraints(node, svc.spec))
 }
 

@@ -106,7 +106,7 @@ pub fn home_conflict(
     let keys = spec.volumes().map(|v| VolumeKey { project: project.clone(), volume: v.clone() });
     let volumes = keys.filter_map(|key| state.volumes.get(&key));
     let mut homes = volumes
-        .filter(|v| v.may_hold_data && !v.pending_deletion)
+        .filter(|v| v.has_data_on(v.home) && !v.pending_deletion)
         .filter_map(|v| Some((v, state.nodes.get(&v.home)?)));
     let named = |(volume, node): (&Volume, &Node)| (volume.key.clone(), node.name.clone());
     let (first, service) = (homes.next()?, service.clone());

@@ -32,7 +32,12 @@ fn files_of_the_project_are_per_task_or_a_volume() {
         bundle: Some(BundleMount { path: "./conf".into(), working_copy }),
     };
     let volume: model::VolumeName = "folder.conf".parse().unwrap();
-    let copy = WorkingCopy { volume: volume.clone(), subpath: "a".into(), read_only: false };
+    let copy = WorkingCopy {
+        volume: volume.clone(),
+        subpath: "a".into(),
+        read_only: false,
+        is_data: false,
+    };
     let mut spec = spec();
     spec.container.files = vec![mounted(None), mounted(Some(copy))];
     let mut assignment = with_spec(2, spec);

@@ -78,6 +78,18 @@ pub struct ContentReply {
     #[prost(bytes = "vec", tag = "1")]
     pub content: ::prost::alloc::vec::Vec<u8>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BundleRequest {
+    #[prost(string, tag = "1")]
+    pub version: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BundleChunk {
+    #[prost(bytes = "vec", tag = "1")]
+    pub chunk: ::prost::alloc::vec::Vec<u8>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeepBundleReply {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -242,6 +254,65 @@ pub struct VolumeKey {
     #[prost(string, tag = "2")]
     pub volume: ::prost::alloc::string::String,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportCopiesRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub copies: ::prost::alloc::vec::Vec<CopyStatus>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopyStatus {
+    #[prost(message, optional, tag = "1")]
+    pub volume: ::core::option::Option<VolumeKey>,
+    #[prost(enumeration = "copy_status::State", tag = "2")]
+    pub state: i32,
+}
+/// Nested message and enum types in `CopyStatus`.
+pub mod copy_status {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        Unspecified = 0,
+        Unchanged = 1,
+        /// Containers have added files.
+        Extended = 2,
+        /// Containers have changed shipped files.
+        Modified = 3,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STATE_UNSPECIFIED",
+                Self::Unchanged => "UNCHANGED",
+                Self::Extended => "EXTENDED",
+                Self::Modified => "MODIFIED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
+                "UNCHANGED" => Some(Self::Unchanged),
+                "EXTENDED" => Some(Self::Extended),
+                "MODIFIED" => Some(Self::Modified),
+                _ => None,
+            }
+        }
+    }
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportReply {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -393,6 +464,26 @@ pub struct RemoveVolumeRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveVolumeReply {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PathsRequest {
+    #[prost(string, repeated, tag = "1")]
+    pub paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PathsReply {
+    /// The kernel's boot ID.
+    #[prost(string, tag = "1")]
+    pub machine: ::prost::alloc::string::String,
+    /// The requested paths that are missing.
+    #[prost(string, repeated, tag = "2")]
+    pub missing: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// By requested path: a running container outside of the cluster that mounts it, or a part of it, writable.
+    #[prost(btree_map = "string, string", tag = "3")]
+    pub used_by: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExamineRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -891,6 +982,102 @@ pub mod members_client {
                 .insert(GrpcMethod::new("cluster.v1.Members", "Content"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns a bundle that a task of the caller uses.
+        pub async fn bundle(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BundleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::BundleChunk>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/cluster.v1.Members/Bundle",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("cluster.v1.Members", "Bundle"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Returns a large bundle to another manager, encrypted as it is stored.
+        pub async fn sealed_bundle(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BundleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::BundleChunk>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/cluster.v1.Members/SealedBundle",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("cluster.v1.Members", "SealedBundle"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Asks this manager to store a large bundle. It fetches the bundle from the other managers if necessary.
+        pub async fn keep_bundle(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BundleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::KeepBundleReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/cluster.v1.Members/KeepBundle",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("cluster.v1.Members", "KeepBundle"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Reports whether containers have changed the caller's working copies.
+        pub async fn report_copies(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportCopiesRequest>,
+        ) -> std::result::Result<tonic::Response<super::ReportReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/cluster.v1.Members/ReportCopies",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("cluster.v1.Members", "ReportCopies"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Returns the cluster key to a newly promoted manager.
         pub async fn key(
             &mut self,
@@ -977,6 +1164,41 @@ pub mod members_server {
             &self,
             request: tonic::Request<super::ContentRequest>,
         ) -> std::result::Result<tonic::Response<super::ContentReply>, tonic::Status>;
+        /// Server streaming response type for the Bundle method.
+        type BundleStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::BundleChunk, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Returns a bundle that a task of the caller uses.
+        async fn bundle(
+            &self,
+            request: tonic::Request<super::BundleRequest>,
+        ) -> std::result::Result<tonic::Response<Self::BundleStream>, tonic::Status>;
+        /// Server streaming response type for the SealedBundle method.
+        type SealedBundleStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::BundleChunk, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Returns a large bundle to another manager, encrypted as it is stored.
+        async fn sealed_bundle(
+            &self,
+            request: tonic::Request<super::BundleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<Self::SealedBundleStream>,
+            tonic::Status,
+        >;
+        /// Asks this manager to store a large bundle. It fetches the bundle from the other managers if necessary.
+        async fn keep_bundle(
+            &self,
+            request: tonic::Request<super::BundleRequest>,
+        ) -> std::result::Result<tonic::Response<super::KeepBundleReply>, tonic::Status>;
+        /// Reports whether containers have changed the caller's working copies.
+        async fn report_copies(
+            &self,
+            request: tonic::Request<super::ReportCopiesRequest>,
+        ) -> std::result::Result<tonic::Response<super::ReportReply>, tonic::Status>;
         /// Returns the cluster key to a newly promoted manager.
         async fn key(
             &self,
@@ -1407,6 +1629,186 @@ pub mod members_server {
                     };
                     Box::pin(fut)
                 }
+                "/cluster.v1.Members/Bundle" => {
+                    #[allow(non_camel_case_types)]
+                    struct BundleSvc<T: Members>(pub Arc<T>);
+                    impl<
+                        T: Members,
+                    > tonic::server::ServerStreamingService<super::BundleRequest>
+                    for BundleSvc<T> {
+                        type Response = super::BundleChunk;
+                        type ResponseStream = T::BundleStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BundleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Members>::bundle(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BundleSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/cluster.v1.Members/SealedBundle" => {
+                    #[allow(non_camel_case_types)]
+                    struct SealedBundleSvc<T: Members>(pub Arc<T>);
+                    impl<
+                        T: Members,
+                    > tonic::server::ServerStreamingService<super::BundleRequest>
+                    for SealedBundleSvc<T> {
+                        type Response = super::BundleChunk;
+                        type ResponseStream = T::SealedBundleStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BundleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Members>::sealed_bundle(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SealedBundleSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/cluster.v1.Members/KeepBundle" => {
+                    #[allow(non_camel_case_types)]
+                    struct KeepBundleSvc<T: Members>(pub Arc<T>);
+                    impl<T: Members> tonic::server::UnaryService<super::BundleRequest>
+                    for KeepBundleSvc<T> {
+                        type Response = super::KeepBundleReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BundleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Members>::keep_bundle(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = KeepBundleSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/cluster.v1.Members/ReportCopies" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReportCopiesSvc<T: Members>(pub Arc<T>);
+                    impl<
+                        T: Members,
+                    > tonic::server::UnaryService<super::ReportCopiesRequest>
+                    for ReportCopiesSvc<T> {
+                        type Response = super::ReportReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportCopiesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Members>::report_copies(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportCopiesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/cluster.v1.Members/Key" => {
                     #[allow(non_camel_case_types)]
                     struct KeySvc<T: Members>(pub Arc<T>);
@@ -1694,6 +2096,28 @@ pub mod containers_client {
                 .insert(GrpcMethod::new("cluster.v1.Containers", "LoadImage"));
             self.inner.client_streaming(req, path, codec).await
         }
+        /// Tells whether paths exist on this node, and whether containers outside of the cluster write to them.
+        pub async fn paths(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PathsRequest>,
+        ) -> std::result::Result<tonic::Response<super::PathsReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/cluster.v1.Containers/Paths",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("cluster.v1.Containers", "Paths"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Checks the container network from this node.
         pub async fn examine(
             &mut self,
@@ -1811,6 +2235,11 @@ pub mod containers_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::LoadImageRequest>>,
         ) -> std::result::Result<tonic::Response<super::LoadImageReply>, tonic::Status>;
+        /// Tells whether paths exist on this node, and whether containers outside of the cluster write to them.
+        async fn paths(
+            &self,
+            request: tonic::Request<super::PathsRequest>,
+        ) -> std::result::Result<tonic::Response<super::PathsReply>, tonic::Status>;
         /// Checks the container network from this node.
         async fn examine(
             &self,
@@ -2128,6 +2557,49 @@ pub mod containers_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.client_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/cluster.v1.Containers/Paths" => {
+                    #[allow(non_camel_case_types)]
+                    struct PathsSvc<T: Containers>(pub Arc<T>);
+                    impl<T: Containers> tonic::server::UnaryService<super::PathsRequest>
+                    for PathsSvc<T> {
+                        type Response = super::PathsReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PathsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Containers>::paths(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PathsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2517,6 +2989,8 @@ pub struct StatusReply {
     pub mesh: ::prost::alloc::string::String,
     #[prost(enumeration = "MeshCarrier", tag = "13")]
     pub mesh_code: i32,
+    #[prost(message, repeated, tag = "110")]
+    pub folders: ::prost::alloc::vec::Vec<FolderSummary>,
 }
 /// Consequences of losing one node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2695,6 +3169,29 @@ pub struct ServicesReply {
     pub services: ::prost::alloc::vec::Vec<ServiceSummary>,
     #[prost(message, repeated, tag = "3")]
     pub projects: ::prost::alloc::vec::Vec<ProjectSummary>,
+    #[prost(message, repeated, tag = "110")]
+    pub folders: ::prost::alloc::vec::Vec<FolderSummary>,
+}
+/// A writable file or folder of a project, or a folder that stays on one node.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FolderSummary {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Its path in the Compose file, such as `./data`.
+    #[prost(string, tag = "2")]
+    pub path: ::prost::alloc::string::String,
+    /// The node that holds its data; empty while no container has changed it, so that it is available on every node.
+    #[prost(string, tag = "3")]
+    pub home: ::prost::alloc::string::String,
+    /// Its path on the home, if it is used in place.
+    #[prost(string, tag = "4")]
+    pub host_path: ::prost::alloc::string::String,
+    /// A container has changed a shipped file, so deployments no longer update it.
+    #[prost(bool, tag = "5")]
+    pub modified: bool,
+    /// Other nodes that keep a changed copy.
+    #[prost(string, repeated, tag = "6")]
+    pub other_copies: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProjectSummary {
@@ -2894,6 +3391,8 @@ pub mod waiting_info {
         VolumeNode = 3,
         /// A volume of the same name is still being deleted.
         VolumeDeletion = 4,
+        /// The first replica is about to show whether it changes writable files of the project.
+        CopyUnconfirmed = 110,
         /// The replica failed and will be restarted.
         BackingOff = 5,
         /// The replica completed and is not restarted.
@@ -2927,6 +3426,7 @@ pub mod waiting_info {
                 Self::PinnedNode => "PINNED_NODE",
                 Self::VolumeNode => "VOLUME_NODE",
                 Self::VolumeDeletion => "VOLUME_DELETION",
+                Self::CopyUnconfirmed => "COPY_UNCONFIRMED",
                 Self::BackingOff => "BACKING_OFF",
                 Self::Completed => "COMPLETED",
                 Self::NotRestarted => "NOT_RESTARTED",
@@ -2947,6 +3447,7 @@ pub mod waiting_info {
                 "PINNED_NODE" => Some(Self::PinnedNode),
                 "VOLUME_NODE" => Some(Self::VolumeNode),
                 "VOLUME_DELETION" => Some(Self::VolumeDeletion),
+                "COPY_UNCONFIRMED" => Some(Self::CopyUnconfirmed),
                 "BACKING_OFF" => Some(Self::BackingOff),
                 "COMPLETED" => Some(Self::Completed),
                 "NOT_RESTARTED" => Some(Self::NotRestarted),
@@ -2981,6 +3482,9 @@ pub struct ReplicasReply {
     /// Paused and rolled-back roll-outs of these services with their reasons, for people.
     #[prost(string, repeated, tag = "3")]
     pub remarks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The folders that these services mount.
+    #[prost(message, repeated, tag = "110")]
+    pub folders: ::prost::alloc::vec::Vec<FolderSummary>,
 }
 /// One task of a replica, or a replica that waits for a task.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3179,6 +3683,86 @@ pub struct DeployRequest {
     /// Content of secrets, configs and bundles that come from files or variables of the client.
     #[prost(message, repeated, tag = "7")]
     pub contents: ::prost::alloc::vec::Vec<GivenContent>,
+    /// The source of each bundle, as the client finds it.
+    #[prost(message, repeated, tag = "110")]
+    pub sources: ::prost::alloc::vec::Vec<MountedSource>,
+    /// Identifies the client's machine, as `PathsReply.machine` does for a node.
+    #[prost(string, tag = "111")]
+    pub machine: ::prost::alloc::string::String,
+    /// Absolute sources of writable bind mounts that are missing on the client's machine. If no node has one either, the
+    /// cluster creates it on one node.
+    #[prost(string, repeated, tag = "112")]
+    pub missing_paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MountedSource {
+    /// The bundle's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Absolute path on the client's machine.
+    #[prost(string, tag = "2")]
+    pub host_path: ::prost::alloc::string::String,
+    #[prost(enumeration = "mounted_source::Kind", tag = "3")]
+    pub kind: i32,
+    /// With UNSHIPPABLE: the reason, for people.
+    #[prost(string, tag = "4")]
+    pub obstacle: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `MountedSource`.
+pub mod mounted_source {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Kind {
+        Unspecified = 0,
+        /// It is missing, or has no content.
+        Empty = 1,
+        Files = 2,
+        /// A container seems to have written it.
+        Data = 3,
+        /// It exceeds a limit, is unreadable, or is neither a file nor a folder.
+        Unshippable = 4,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "KIND_UNSPECIFIED",
+                Self::Empty => "EMPTY",
+                Self::Files => "FILES",
+                Self::Data => "DATA",
+                Self::Unshippable => "UNSHIPPABLE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "KIND_UNSPECIFIED" => Some(Self::Unspecified),
+                "EMPTY" => Some(Self::Empty),
+                "FILES" => Some(Self::Files),
+                "DATA" => Some(Self::Data),
+                "UNSHIPPABLE" => Some(Self::Unshippable),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UploadBundleReply {
+    #[prost(string, tag = "1")]
+    pub version: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GivenContent {
@@ -3189,6 +3773,9 @@ pub struct GivenContent {
     pub name: ::prost::alloc::string::String,
     #[prost(bytes = "vec", tag = "3")]
     pub content: ::prost::alloc::vec::Vec<u8>,
+    /// Instead of `content`: the version that UploadBundle returned.
+    #[prost(string, tag = "110")]
+    pub uploaded: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ContentsRequest {
@@ -3247,6 +3834,9 @@ pub struct DeployReply {
     /// Services that were created or updated.
     #[prost(string, repeated, tag = "5")]
     pub changed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// If not empty, nothing was deployed: the client must repeat the request with the content of these bundles.
+    #[prost(string, repeated, tag = "110")]
+    pub needed_bundles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Scaled {
@@ -4833,6 +5423,31 @@ pub mod admin_client {
             req.extensions_mut().insert(GrpcMethod::new("cluster.v1.Admin", "Deploy"));
             self.inner.unary(req, path, codec).await
         }
+        /// Stores a large bundle on a majority of the managers, so that a deployment can refer to it.
+        pub async fn upload_bundle(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::BundleChunk>,
+        ) -> std::result::Result<
+            tonic::Response<super::UploadBundleReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/cluster.v1.Admin/UploadBundle",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("cluster.v1.Admin", "UploadBundle"));
+            self.inner.client_streaming(req, path, codec).await
+        }
         pub async fn scale(
             &mut self,
             request: impl tonic::IntoRequest<super::ScaleRequest>,
@@ -5569,6 +6184,14 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::DeployRequest>,
         ) -> std::result::Result<tonic::Response<super::DeployReply>, tonic::Status>;
+        /// Stores a large bundle on a majority of the managers, so that a deployment can refer to it.
+        async fn upload_bundle(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::BundleChunk>>,
+        ) -> std::result::Result<
+            tonic::Response<super::UploadBundleReply>,
+            tonic::Status,
+        >;
         async fn scale(
             &self,
             request: tonic::Request<super::ScaleRequest>,
@@ -6125,6 +6748,51 @@ pub mod admin_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/cluster.v1.Admin/UploadBundle" => {
+                    #[allow(non_camel_case_types)]
+                    struct UploadBundleSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::ClientStreamingService<super::BundleChunk>
+                    for UploadBundleSvc<T> {
+                        type Response = super::UploadBundleReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::BundleChunk>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::upload_bundle(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UploadBundleSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.client_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

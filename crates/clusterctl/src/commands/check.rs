@@ -27,7 +27,11 @@ pub(crate) fn check(output: Output, global: &GlobalOptions, args: &Check) -> Res
     let report = &files.report.key_report;
     output.print_either(|| table(report, args.all), || json_report(&files))?;
     for diagnostic in unlisted_diagnostics(&files) {
-        output.info(text::escape_lines(&files.render(diagnostic)).trim_end());
+        if diagnostic.severity == Severity::Note {
+            output.info(&one_line(diagnostic));
+        } else {
+            output.info(text::escape_lines(&files.render(diagnostic)).trim_end());
+        }
     }
     output.info(&summary(report, args.all));
     if files.report.spec.is_none() {
@@ -44,8 +48,7 @@ pub(crate) fn check(output: Output, global: &GlobalOptions, args: &Check) -> Res
 /// Prints the canonical Compose document.
 pub(crate) fn config(output: Output, global: &GlobalOptions, args: &Config) -> Result<(), Failure> {
     // The document does not depend on the number of nodes.
-    let sources = Sources { nodes: Some(1), ..Sources::new(&args.input, global) };
-    let loaded = project::load(&sources)?;
+    let loaded = project::load_resolved(&Sources::new(&args.input, global))?;
     let loaded = loaded.map_err(|rejected| {
         report_diagnostics(output, &rejected.warnings);
         let errors = rejected.errors.join("\n");

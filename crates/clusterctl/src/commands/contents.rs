@@ -35,7 +35,12 @@ async fn create(
     name: String,
     file: &Path,
 ) -> Result<(), Failure> {
-    let given = GivenContent { kind: kind.to_string(), name, content: read(kind, file)? };
+    let given = GivenContent {
+        kind: kind.to_string(),
+        name,
+        content: read(kind, file)?,
+        uploaded: String::new(),
+    };
     let stamp = session.write_stamp().await?;
     retry::write(&session.connection, stamp, async |mut client, id| {
         let request = CreateContentRequest { request: Some(id), content: Some(given.clone()) };

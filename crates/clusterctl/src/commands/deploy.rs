@@ -4,6 +4,7 @@
 use crate::args::Deploy;
 use crate::commands::check::{report_diagnostics, restricted_keys};
 use crate::commands::scale::describe_scaling;
+use crate::commands::shipping::{Shipment, deployed_folders};
 use crate::commands::{build, policy};
 use crate::connection::retry;
 use crate::connection::session::{ProjectState, Session};
@@ -14,7 +15,7 @@ use crate::wait::{Goal, wait_for};
 use api::v1::node_summary::Availability;
 use api::v1::{DeployReply, DeployRequest, GivenContent, NodeSummary, ServiceSummary};
 use compose::{Build, Loaded};
-use model::{Privilege, ProjectSpec, RestartCondition, ServiceMode, ServiceSpec};
+use model::{ProjectSpec, RestartCondition, ServiceMode, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -24,9 +25,13 @@ const DEFAULT_MIN_UPTIME: Duration = Duration::from_secs(5);
 pub(crate) async fn run(session: &Session, args: Deploy) -> Result<(), Failure> {
     // First, because it fails early without a quorum.
     let services = session.confirmed_services().await?;
-    let nodes = count_active(&session.nodes().await?.nodes);
-    let granted = policy::granted(session).await?;
-    let mut loaded = load(session, &args, nodes, &granted, BTreeMap::new())?;
+    let mut sources = Sources {
+        nodes: Some(count_active(&session.nodes().await?.nodes)),
+        granted: policy::granted(session).await?,
+        deployed_folders: deployed_folders(&services.folders),
+        ..Sources::new(&args.input, &session.global)
+    };
+    let mut loaded = load(session, &sources)?;
     report_keys(session, &loaded);
     let credentials = registry_credentials(session, &args, &loaded.spec)?;
     project::refuse_second_name(&loaded, &services.services)?;
@@ -35,8 +40,9 @@ pub(crate) async fn run(session: &Session, args: Deploy) -> Result<(), Failure> 
     if !(orphans.is_empty() || loaded.has_explicit_name || args.remove_orphans || args.dry_run) {
         return Err(would_remove(&project.name, &orphans));
     }
-    if project.services.iter().all(|s| s.removed) && !args.dry_run {
-        refuse_folders_in_use(session, &loaded).await?;
+    if !args.dry_run && !session.connection.is_local() {
+        let shipment = Shipment::new(&loaded, sources.allow_host)?;
+        shipment.refuse_folders_in_use(&sources.deployed_folders).await?;
     }
     let unnamed: Vec<&str> = services_without_image_name(&loaded).collect();
     let reply = if args.dry_run && !unnamed.is_empty() {
@@ -49,8 +55,8 @@ pub(crate) async fn run(session: &Session, args: Deploy) -> Result<(), Failure> 
         let is_due = |build: &&Build| args.build || build.on_every_deploy || build.image.is_none();
         let builds: Vec<Build> = loaded.images_to_build.iter().filter(is_due).cloned().collect();
         if !args.dry_run && !builds.is_empty() {
-            let built = build::build_images(session, &project.name, &builds).await?;
-            loaded = load(session, &args, nodes, &granted, built)?;
+            sources.built = build::build_images(session, &project.name, &builds).await?;
+            loaded = load(session, &sources)?;
             // Building may take longer than a stamp is valid.
             project.stamp = session.write_stamp().await?;
         }
@@ -77,22 +83,6 @@ pub(crate) async fn run(session: &Session, args: Deploy) -> Result<(), Failure> 
         session.output.info(&format!("{} deployed", project.name));
     } else if !args.dry_run {
         session.output.info("deployment started; follow it with `clusterctl ps`");
-    }
-    Ok(())
-}
-
-/// Refuses to copy folders that containers outside of the cluster are using. A copy of a running database would be
-/// damaged, and changes after it would be missing.
-async fn refuse_folders_in_use(session: &Session, loaded: &Loaded) -> Result<(), Failure> {
-    if !session.connection.is_local() {
-        return Ok(());
-    }
-    for path in loaded.paths_to_copy() {
-        if let Some(container) = build::containers_that_mount(&path).await.first() {
-            let (path, container) = (text::escape(&path), text::escape(container));
-            return Err(Failure::error(format!("container {container} is using {path}"))
-                .hint("stop it first, for example with `docker compose stop`; then deploy again to copy its files"));
-        }
     }
     Ok(())
 }
@@ -168,20 +158,8 @@ fn count_active(nodes: &[NodeSummary]) -> usize {
     nodes.iter().filter(|n| n.availability_code() == Availability::Active).count()
 }
 
-fn load(
-    session: &Session,
-    args: &Deploy,
-    nodes: usize,
-    granted: &BTreeMap<String, BTreeSet<Privilege>>,
-    built: BTreeMap<String, String>,
-) -> Result<Loaded, Failure> {
-    let sources = Sources {
-        nodes: Some(nodes),
-        granted: granted.clone(),
-        built,
-        ..Sources::new(&args.input, &session.global)
-    };
-    project::load(&sources)?.map_err(|rejected| invalid_project(session, &rejected))
+fn load(session: &Session, sources: &Sources) -> Result<Loaded, Failure> {
+    project::load(sources)?.map_err(|rejected| invalid_project(session, &rejected))
 }
 
 /// Prints the warnings, and returns a failure with the errors.
@@ -232,30 +210,53 @@ async fn deploy(
     credentials: &BTreeMap<String, Vec<u8>>,
     buildable_images: &[String],
 ) -> Result<DeployReply, Failure> {
+    let shipment = Shipment::new(loaded, args.input.allow_host)?;
+    let mut request = DeployRequest {
+        request: None,
+        document: loaded.spec.source.clone(),
+        seen: project.generation,
+        allow_host: args.input.allow_host,
+        logins: credentials.clone(),
+        buildable_images: buildable_images.to_vec(),
+        dry_run: args.dry_run,
+        contents: contents(loaded),
+        sources: shipment.sources(),
+        machine: api::machine_id(),
+        missing_paths: shipment.missing_paths(),
+    };
     session.output.info("Resolving images");
-    retry::write(&session.connection, project.stamp, async |mut client, id| {
-        let request = DeployRequest {
-            request: Some(id),
-            document: loaded.spec.source.clone(),
-            seen: project.generation,
-            allow_host: args.input.allow_host,
-            logins: credentials.clone(),
-            dry_run: args.dry_run,
-            contents: contents(loaded),
-            buildable_images: buildable_images.to_vec(),
-        };
-        client.deploy(request).await
+    let mut reply = submit(session, project.stamp, &request).await?;
+    if !reply.needed_bundles.is_empty() {
+        request.contents.extend(shipment.send(session, &reply.needed_bundles).await?);
+        // Uploading may take longer than a stamp is valid.
+        reply = submit(session, session.write_stamp().await?, &request).await?;
+    }
+    if !reply.needed_bundles.is_empty() {
+        let failure = Failure::error("the project's volumes changed while its files were sent");
+        return Err(failure.hint("nothing was deployed; deploy again"));
+    }
+    Ok(reply)
+}
+
+async fn submit(
+    session: &Session,
+    stamp: u64,
+    request: &DeployRequest,
+) -> Result<DeployReply, Failure> {
+    retry::write(&session.connection, stamp, async |mut client, id| {
+        client.deploy(DeployRequest { request: Some(id), ..request.clone() }).await
     })
     .await
 }
 
-/// Returns the secrets, configs and bundles whose content was read on this machine.
+/// Returns the secrets and configs whose content was read on this machine.
 fn contents(loaded: &Loaded) -> Vec<GivenContent> {
     let contents = loaded.contents.0.iter();
     let given = contents.map(|(key, content)| GivenContent {
         kind: key.kind.to_string(),
         name: key.name.to_string(),
         content: content.clone(),
+        uploaded: String::new(),
     });
     given.collect()
 }

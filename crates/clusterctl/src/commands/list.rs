@@ -5,7 +5,7 @@ use crate::clock;
 use crate::commands::logs::split_project;
 use crate::connection::session::Session;
 use crate::failure::Failure;
-use crate::output::{json, lists, status, text};
+use crate::output::{folders, json, lists, status, text};
 use api::v1::ReplicaSummary;
 
 pub(crate) async fn ls(session: &Session, args: Ls) -> Result<(), Failure> {
@@ -44,6 +44,8 @@ pub(crate) async fn ps(session: &Session, args: Ps) -> Result<(), Failure> {
     reply.replicas.retain(|r| names.is_empty() || names.iter().any(|name| has_name(r, name)));
     session.output.warn_if_stale(reply.read.as_ref());
     reply.remarks.iter().for_each(|remark| session.output.info(&text::escape(remark)));
+    let tied = reply.folders.iter().filter(|folder| !folder.home.is_empty());
+    tied.for_each(|folder| session.output.info(&folders::describe(folder)));
     session.output.print_either(
         || lists::replicas(&reply.replicas),
         || json::list(&reply.replicas, json::replica),

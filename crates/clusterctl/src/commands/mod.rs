@@ -24,6 +24,7 @@ mod restart;
 mod rollout;
 mod run;
 mod scale;
+mod shipping;
 mod stats;
 mod token;
 mod version;

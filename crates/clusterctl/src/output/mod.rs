@@ -2,6 +2,7 @@
 //!
 //! The other files of this folder are pure and format replies as text or JSON.
 
+pub(crate) mod folders;
 pub(crate) mod jobs;
 pub(crate) mod json;
 pub(crate) mod lists;

@@ -29,6 +29,12 @@ pub(crate) fn status(reply: &StatusReply) -> String {
         page.push_str("\nPending replicas:\n");
         page.extend(pending);
     }
+    if !reply.folders.is_empty() {
+        page.push_str("\nFiles and folders:\n");
+        for folder in &reply.folders {
+            let _ = writeln!(page, "   {}", super::folders::describe(folder));
+        }
+    }
     if !reply.losses.is_empty() {
         page.push_str("\nIf a node is lost:\n");
         reply.losses.iter().for_each(|loss| page.push_str(&node_loss(loss)));

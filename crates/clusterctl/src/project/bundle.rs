@@ -1,14 +1,16 @@
-//! Packs files and folders beside a Compose file into bundles, which are shipped with the deployment.
+//! Examines files and folders beside a Compose file, and packs them into bundles, which are shipped with the deployment.
 
-use compose::PackedFiles;
+use crate::project::ignore_file::IgnoreFile;
+use compose::MountedSource;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use model::limits::{MAX_BUNDLE_BYTES, MAX_BUNDLE_ENTRIES, MAX_BUNDLE_FILE_BYTES};
+use model::limits::{MAX_BUNDLE_ENTRIES, MAX_BUNDLE_FILE_BYTES};
+use rustix::fs::{Access, access};
 use std::collections::BTreeMap;
 use std::fs::{self, Metadata};
 use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use tar::{Builder, EntryType, Header, HeaderMode};
 
 /// Name of the packed file or folder in the archive.
@@ -18,34 +20,82 @@ const ROOT: &str = "content";
 const MAX_LISTED_PARTS: usize = 3;
 
 /// Number of entries at which a folder is no longer searched for its largest parts.
-const MAX_COUNTED_ENTRIES: usize = 200_000;
+const MAX_COUNTED_ENTRIES: usize = 2 * MAX_BUNDLE_ENTRIES;
 
-/// Packs a file or folder. Its path is relative to the project folder.
+/// Files that only keep an empty folder in version control.
+const PLACEHOLDERS: [&str; 4] = [".gitkeep", ".gitignore", ".keep", ".empty"];
+
+/// Files by which the folders of databases are recognized.
+const DATABASE_FILES: [&str; 7] = [
+    "PG_VERSION",
+    "ibdata1",
+    "aria_log_control",
+    "WiredTiger",
+    "dump.rdb",
+    "appendonly.aof",
+    "appendonlydir",
+];
+const DATABASE_EXTENSIONS: [&str; 3] = ["db", "sqlite", "sqlite3"];
+
+/// Returns the absolute path of a source, without following links.
+pub(crate) fn locate(folder: &Path, path: &str) -> PathBuf {
+    let in_home = Path::new(path).strip_prefix("~").ok().zip(std::env::var_os("HOME"));
+    let whole =
+        in_home.map_or_else(|| folder.join(path), |(rest, home)| Path::new(&home).join(rest));
+    let mut located = PathBuf::new();
+    for part in whole.components() {
+        if part == Component::ParentDir {
+            located.pop();
+        } else {
+            located.push(part);
+        }
+    }
+    located
+}
+
+/// Finds out what a source holds, without reading its files. Its path is relative to the project folder.
 ///
 /// Links inside of a folder are packed as links, so that a container sees the same as with Docker Compose. A link at
 /// `path` itself is followed, but leads out of the project folder only with `allow_outside`.
-pub(crate) fn pack(folder: &Path, path: &str, allow_outside: bool) -> Result<PackedFiles, String> {
-    let source = match folder.join(path).canonicalize() {
-        Ok(source) => source,
-        Err(e) if e.kind() == io::ErrorKind::NotFound => {
-            let archive = archive(&[Entry::empty_folder()]).map_err(|e| e.to_string())?;
-            return Ok(PackedFiles { archive, exists: false });
-        }
-        Err(e) => return Err(e.to_string()),
+pub(crate) fn examine(
+    folder: &Path,
+    path: &str,
+    allow_outside: bool,
+) -> Result<MountedSource, String> {
+    let Some(source) = resolve(folder, path, allow_outside)? else {
+        return Ok(MountedSource::Missing);
     };
-    if !allow_outside && !source.starts_with(folder) {
-        return Err("it is outside the project folder; --allow-host permits that".into());
+    let (entries, ignored) = match list(&source, Path::new(path), &IgnoreFile::read(folder)?) {
+        Ok(listed) => listed,
+        Err(obstacle) => return Ok(MountedSource::Unshippable(obstacle)),
+    };
+    let owner = folder.metadata().map_err(|e| e.to_string())?.uid();
+    Ok(match entries.iter().find_map(|entry| entry.evidence_of_data(owner)) {
+        Some(evidence) => MountedSource::Data(evidence),
+        None if entries.iter().any(Entry::has_content) => MountedSource::Files { ignored },
+        None => MountedSource::Empty,
+    })
+}
+
+/// Packs a source. The archive has an empty folder if the source is missing.
+pub(crate) fn pack(folder: &Path, path: &str, allow_outside: bool) -> Result<Vec<u8>, String> {
+    let Some(source) = resolve(folder, path, allow_outside)? else { return pack_empty_folder() };
+    let (entries, _) = list(&source, Path::new(path), &IgnoreFile::read(folder)?)?;
+    archive(&entries).map_err(|e| e.to_string())
+}
+
+pub(crate) fn pack_empty_folder() -> Result<Vec<u8>, String> {
+    archive(&[Entry::empty_folder()]).map_err(|e| e.to_string())
+}
+
+/// Follows the links in a path. Returns `None` if it does not exist.
+fn resolve(folder: &Path, path: &str, allow_outside: bool) -> Result<Option<PathBuf>, String> {
+    match locate(folder, path).canonicalize() {
+        Ok(source) if allow_outside || source.starts_with(folder) => Ok(Some(source)),
+        Ok(_) => Err("it is outside the project folder; --allow-host permits that".into()),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(e) => Err(e.to_string()),
     }
-    let entries = list(&source)?;
-    let archive = archive(&entries).map_err(|e| e.to_string())?;
-    if archive.len() > MAX_BUNDLE_BYTES {
-        let sizes = entries.iter().filter(|e| e.is_file()).map(|e| (e.inner_path(), e.size()));
-        let size = format!("{} compressed", mebibytes(archive.len() as u64));
-        let largest = largest(sizes, mebibytes);
-        let max = mebibytes(MAX_BUNDLE_BYTES as u64);
-        return Err(format!("it has {size} (maximum {max}); the largest files are {largest}"));
-    }
-    Ok(PackedFiles { archive, exists: true })
 }
 
 /// A file, folder or link to pack.
@@ -62,12 +112,33 @@ impl Entry {
         Self { source: PathBuf::new(), target: ROOT.into(), metadata: None }
     }
 
-    fn is_file(&self) -> bool {
-        self.metadata.as_ref().is_some_and(Metadata::is_file)
-    }
-
     fn size(&self) -> u64 {
         self.metadata.as_ref().filter(|m| m.is_file()).map_or(0, Metadata::len)
+    }
+
+    fn name(&self) -> &str {
+        self.source.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+    }
+
+    fn has_content(&self) -> bool {
+        let is_link = self.metadata.as_ref().is_some_and(Metadata::is_symlink);
+        let is_placeholder = self.target != Path::new(ROOT) && PLACEHOLDERS.contains(&self.name());
+        is_link || self.size() > 0 && !is_placeholder
+    }
+
+    /// Returns why the entry seems to come from a container. `owner` is the owner of the project folder.
+    fn evidence_of_data(&self, owner: u32) -> Option<String> {
+        let name = self.name();
+        let extension = name.rsplit_once('.').map_or("", |(_, extension)| extension);
+        if DATABASE_FILES.contains(&name)
+            || self.size() > 0 && DATABASE_EXTENSIONS.contains(&extension)
+        {
+            return Some(format!("database file {name}"));
+        }
+        let is_inside = self.target != Path::new(ROOT);
+        let other =
+            self.metadata.as_ref().map(Metadata::uid).filter(|uid| *uid != owner && is_inside)?;
+        Some(format!("{name} belongs to user {other}"))
     }
 
     /// Returns its path below the packed folder.
@@ -77,34 +148,49 @@ impl Entry {
     }
 }
 
-/// Lists a file, or a folder with everything in it, sorted by path. Sockets, pipes and devices are left out.
-fn list(source: &Path) -> Result<Vec<Entry>, String> {
-    let (mut entries, mut bytes) = (Vec::new(), 0);
+/// Lists a file, or a folder with everything in it, sorted by path. Sockets, pipes and devices in a folder are left out.
+/// `path` is the source as the Compose file names it. Also returns the number of entries that `ignore` excludes.
+fn list(source: &Path, path: &Path, ignore: &IgnoreFile) -> Result<(Vec<Entry>, usize), String> {
+    let (mut entries, mut bytes, mut ignored) = (Vec::new(), 0, 0);
     let mut pending = vec![(source.to_path_buf(), PathBuf::from(ROOT))];
     while let Some((source, target)) = pending.pop() {
         let failed = |e: io::Error| format!("cannot read {}: {e}", source.display());
         let metadata = source.symlink_metadata().map_err(failed)?;
         let kind = metadata.file_type();
         if kind.is_dir() {
+            let folder = path.join(target.strip_prefix(ROOT).unwrap_or(&target));
             for inner in fs::read_dir(&source).map_err(failed)? {
                 let name = inner.map_err(failed)?.file_name();
-                pending.push((source.join(&name), target.join(&name)));
+                if ignore.excludes(&folder.join(&name)) {
+                    ignored += 1;
+                } else {
+                    pending.push((source.join(&name), target.join(&name)));
+                }
             }
-        } else if !kind.is_file() && !kind.is_symlink() {
+        } else if kind.is_file() {
+            access(&source, Access::READ_OK).map_err(|e| failed(e.into()))?;
+        } else if entries.is_empty() {
+            return Err("it is a socket, pipe or device".to_owned());
+        } else if !kind.is_symlink() {
             continue;
         }
         let entry = Entry { source, target, metadata: Some(metadata) };
         bytes += entry.size();
         entries.push(entry);
-        if entries.len() + pending.len() > MAX_COUNTED_ENTRIES {
-            return Err(format!(
-                "it has more than {MAX_COUNTED_ENTRIES} files (maximum {MAX_BUNDLE_ENTRIES})"
-            ));
+        if entries.len() >= MAX_COUNTED_ENTRIES {
+            break;
         }
     }
+    check_limits(&entries, bytes)?;
+    entries.sort_by(|a, b| a.target.cmp(&b.target));
+    Ok((entries, ignored))
+}
+
+/// Refuses entries that exceed a limit, and names the largest parts.
+fn check_limits(entries: &[Entry], bytes: u64) -> Result<(), String> {
     let parts = |amount: fn(&Entry) -> u64| {
         let mut parts: BTreeMap<String, u64> = BTreeMap::new();
-        for entry in &entries {
+        for entry in entries {
             let inner = entry.inner_path();
             let part = inner.split('/').next().unwrap_or_default();
             *parts.entry(part.to_owned()).or_default() += amount(entry);
@@ -113,18 +199,20 @@ fn list(source: &Path) -> Result<Vec<Entry>, String> {
     };
     if entries.len() > MAX_BUNDLE_ENTRIES {
         let largest = largest(parts(|_| 1), |n| n.to_string());
+        let at_least = if entries.len() >= MAX_COUNTED_ENTRIES { "at least " } else { "" };
         let count = entries.len();
         return Err(format!(
-            "it has {count} files and folders (maximum {MAX_BUNDLE_ENTRIES}); most are in {largest}"
+            "it has {at_least}{count} files and folders (maximum {MAX_BUNDLE_ENTRIES}); most are in {largest}"
         ));
     }
     if bytes > MAX_BUNDLE_FILE_BYTES {
         let largest = largest(parts(Entry::size), mebibytes);
         let (size, max) = (mebibytes(bytes), mebibytes(MAX_BUNDLE_FILE_BYTES));
-        return Err(format!("it has {size} (maximum {max}); the largest parts are {largest}"));
+        let parts =
+            if largest.is_empty() { largest } else { format!("; the largest parts are {largest}") };
+        return Err(format!("it has {size} (maximum {max}){parts}"));
     }
-    entries.sort_by(|a, b| a.target.cmp(&b.target));
-    Ok(entries)
+    Ok(())
 }
 
 /// Names the largest parts, with their amounts.
@@ -141,7 +229,7 @@ fn mebibytes(bytes: u64) -> String {
 
 /// Writes a compressed archive.
 fn archive(entries: &[Entry]) -> io::Result<Vec<u8>> {
-    let mut out = Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
+    let mut out = Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
     for entry in entries {
         let mut header = Header::new_gnu();
         let Some(metadata) = &entry.metadata else {
@@ -181,8 +269,8 @@ mod tests {
     use flate2::read::GzDecoder;
     use std::os::unix::fs::symlink;
 
-    fn names(packed: &PackedFiles) -> Vec<String> {
-        let mut archive = tar::Archive::new(GzDecoder::new(&packed.archive[..]));
+    fn names(packed: &[u8]) -> Vec<String> {
+        let mut archive = tar::Archive::new(GzDecoder::new(packed));
         let entries = archive.entries().unwrap().map(|entry| {
             let entry = entry.unwrap();
             let link = entry.link_name().unwrap().map(|to| format!(" -> {}", to.display()));
@@ -210,16 +298,52 @@ mod tests {
         ];
         let packed = pack(&folder, "conf", false).unwrap();
         assert_eq!(names(&packed), expected);
-        assert!(packed.exists);
-        assert_eq!(packed.archive, pack(&folder, "conf", false).unwrap().archive);
+        assert_eq!(packed, pack(&folder, "conf", false).unwrap());
         assert_eq!(names(&pack(&folder, "current", false).unwrap()), expected);
         assert_eq!(names(&pack(&folder, "conf/a", false).unwrap()), ["content"]);
         let outside = pack(&folder, "parent", false).unwrap_err();
         assert!(outside.contains("--allow-host"), "{outside}");
         assert!(pack(&folder, "parent", true).is_ok());
         let missing = pack(&folder, "none", false).unwrap();
-        assert!(!missing.exists);
         assert_eq!(names(&missing), ["content"]);
+        fs::write(folder.join(".clusterignore"), "conf/inner\n**/out").unwrap();
+        assert_eq!(names(&pack(&folder, "./conf", false).unwrap()), expected[..2]);
+        assert_eq!(examine(&folder, "conf", false), Ok(MountedSource::Files { ignored: 2 }));
+    }
+
+    #[test]
+    fn data_is_told_from_configuration() {
+        let root = tempfile::tempdir().unwrap();
+        let folder = root.path().canonicalize().unwrap();
+        for (path, text) in [
+            ("conf/a", "1"),
+            ("logs/.gitignore", "*"),
+            ("pg/16/PG_VERSION", "16"),
+            ("app.db", "1"),
+            ("acme.json", ""),
+        ] {
+            fs::create_dir_all(folder.join(path).parent().unwrap()).unwrap();
+            fs::write(folder.join(path), text).unwrap();
+        }
+        let _socket = std::os::unix::net::UnixListener::bind(folder.join("app.sock")).unwrap();
+        let data = |evidence: &str| MountedSource::Data(evidence.to_owned());
+        for (path, expected) in [
+            ("none", MountedSource::Missing),
+            ("conf", MountedSource::Files { ignored: 0 }),
+            ("logs", MountedSource::Empty),
+            ("acme.json", MountedSource::Empty),
+            ("pg", data("database file PG_VERSION")),
+            ("app.db", data("database file app.db")),
+            ("app.sock", MountedSource::Unshippable("it is a socket, pipe or device".to_owned())),
+        ] {
+            assert_eq!(examine(&folder, path, false), Ok(expected), "{path}");
+        }
+        let (entries, _) =
+            list(&folder.join("conf"), Path::new("conf"), &IgnoreFile::default()).unwrap();
+        let owner = folder.metadata().unwrap().uid();
+        let evidence: Vec<_> =
+            entries.iter().filter_map(|e| e.evidence_of_data(owner + 1)).collect();
+        assert_eq!(evidence, [format!("a belongs to user {owner}")]);
     }
 
     #[test]
@@ -231,11 +355,11 @@ mod tests {
             fs::write(folder.join(format!("many/node_modules/{number}")), "").unwrap();
         }
         let many = pack(&folder, "many", false).unwrap_err();
-        assert!(many.contains("(maximum 4096); most are in node_modules (4098)"), "{many}");
+        assert!(many.contains("(maximum 20000); most are in node_modules (20002)"), "{many}");
         fs::create_dir(folder.join("large")).unwrap();
         let video = fs::File::create(folder.join("large/video.mp4")).unwrap();
         video.set_len(MAX_BUNDLE_FILE_BYTES + 1).unwrap();
         let large = pack(&folder, "large", false).unwrap_err();
-        assert!(large.contains("the largest parts are video.mp4 (64.0 MiB)"), "{large}");
+        assert!(large.contains("the largest parts are video.mp4 (100.0 MiB)"), "{large}");
     }
 }

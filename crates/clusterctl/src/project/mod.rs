@@ -2,7 +2,8 @@
 //!
 //! This module finds and reads files and environment variables; the `compose` crate parses them.
 
-mod bundle;
+pub(crate) mod bundle;
+mod ignore_file;
 pub(crate) mod registry_logins;
 
 use crate::args;
@@ -45,6 +46,8 @@ pub(crate) struct Sources {
     pub(crate) nodes: Option<usize>,
     /// Names of built images, by service.
     pub(crate) built: BTreeMap<String, String>,
+    /// Files and folders that have a volume in the cluster.
+    pub(crate) deployed_folders: compose::DeployedFolders,
 }
 
 impl Sources {
@@ -61,6 +64,7 @@ impl Sources {
             granted: BTreeMap::new(),
             nodes: None,
             built: BTreeMap::new(),
+            deployed_folders: BTreeMap::new(),
         }
     }
 }
@@ -230,6 +234,18 @@ pub(crate) fn load(sources: &Sources) -> Result<Result<Loaded, Rejected>, Failur
     Ok(parse(sources)?.into_project())
 }
 
+/// Like [`load`] for a single node, where relative paths become absolute. The diagnostics are those for a cluster
+/// of several nodes, so that they say what becomes of each mount.
+pub(crate) fn load_resolved(sources: &Sources) -> Result<Result<Loaded, Rejected>, Failure> {
+    let files = SourceFiles::read(sources)?;
+    let single = files.parse(&Sources { nodes: Some(1), ..sources.clone() }).into_project();
+    Ok(single.map(|mut loaded| {
+        loaded.warnings =
+            files.parse(&Sources { nodes: None, ..sources.clone() }).report.diagnostics;
+        loaded
+    }))
+}
+
 /// Reads and parses files, with a report on each key.
 pub(crate) fn parse(sources: &Sources) -> Result<ParsedFiles, Failure> {
     Ok(SourceFiles::read(sources)?.parse(sources))
@@ -312,7 +328,8 @@ impl SourceFiles {
             environment: self.environment.clone(),
             dotenv: self.dotenv.clone(),
             read_file: &reader,
-            pack_files: &|path| bundle::pack(&self.folder, path, sources.allow_host),
+            examine_source: &|path| bundle::examine(&self.folder, path, sources.allow_host),
+            deployed_folders: sources.deployed_folders.clone(),
             ignore: sources.ignore.iter().cloned().collect::<BTreeSet<_>>(),
             allow_host: sources.allow_host,
             grants: sources.granted.clone(),

@@ -148,11 +148,13 @@ impl Admin for FakeDaemon {
             read: Some(s.read.clone()),
             services: step(&mut s.services),
             projects: s.projects.clone(),
+            folders: Vec::new(),
         })))
     }
 
     async fn replicas(&self, _: Request<ReplicasRequest>) -> Reply<ReplicasReply> {
         Ok(Response::new(self.script(|s| ReplicasReply {
+            folders: Vec::new(),
             remarks: s.remarks.clone(),
             read: Some(s.read.clone()),
             replicas: step(&mut s.replicas),
@@ -188,6 +190,13 @@ impl Admin for FakeDaemon {
             s.projects[0].release = s.release_after_deploy;
         });
         self.answer(|s| s.deploy_reply.clone())
+    }
+
+    async fn upload_bundle(
+        &self,
+        _: Request<Streaming<api::v1::BundleChunk>>,
+    ) -> Reply<api::v1::UploadBundleReply> {
+        self.answer(|_| api::v1::UploadBundleReply::default())
     }
 
     async fn scale(&self, request: Request<ScaleRequest>) -> Reply<WriteReply> {

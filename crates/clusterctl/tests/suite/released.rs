@@ -262,6 +262,7 @@ fn daemon() -> FakeDaemon {
             remarks: texts("a remark"),
             scaled: scaled.clone(),
             changed: texts("web"),
+            ..DeployReply::default()
         };
         s.write_reply = WriteReply { index: 40, generation: 41, scaled };
         s.rollout_reply = SetRolloutReply { index: 42, generation: 43, services: texts("web") };

@@ -1,34 +1,45 @@
 //! Secrets, configs and bundles: assigns versions, encrypts secrets before they reach the log, and manages external ones.
 
+use crate::admin::folders::{Handling, Handlings};
 use crate::admin::write::{propose, reply};
 use crate::bundle;
+use crate::bundle_store::BundleStore;
 use crate::manager_driver::ManagerDriver;
 use crate::manager_driver::sealed::secret_purpose;
+use crate::membership::large_bundles;
+use crate::node::NodeContext;
+use crate::node::manager_client::join_chunks;
 use api::v1;
 use identity::{Sealer, ServerCertificates};
 use model::{
     Bytes, Command, Content, ContentId, ContentKey, ContentKind, ContentRefusal, ContentSource,
-    CreateContent, MountSource, ProjectSpec, Refusal, SecretRef, ServiceSpec, State, limits,
+    CreateContent, ProjectSpec, Refusal, SecretRef, ServiceSpec, State, limits,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tonic::Status;
+use tonic::{Status, Streaming};
 
 /// Sets the version of each secret, config and bundle that the services use. Returns the content of the project's own
 /// ones, with secrets and bundles encrypted.
-pub(crate) fn resolve_contents(
+pub(super) async fn resolve_contents(
+    node: &NodeContext,
     manager: &ManagerDriver,
     spec: &mut ProjectSpec,
     given: Vec<v1::GivenContent>,
+    handlings: &Handlings,
 ) -> Result<BTreeMap<ContentId, Content>, Status> {
     let mut given = given
         .into_iter()
-        .map(|g| Ok((key(&g.kind, &g.name)?, g.content)))
+        .map(|g| Ok((key(&g.kind, &g.name)?, g)))
         .collect::<Result<BTreeMap<_, _>, Status>>()?;
     let (mut versions, mut contents) = (BTreeMap::new(), BTreeMap::new());
     let state = manager.log.state();
     for (key, source) in &spec.contents {
-        let plain = match source {
+        if let Some(Handling::Keep { version, .. }) = handlings.get(key) {
+            versions.insert(key.clone(), version.clone());
+            continue;
+        }
+        let (version, content) = match source {
             ContentSource::External(name) => {
                 let external = ContentKey { kind: key.kind, name: name.clone() };
                 // If it does not exist, `apply` rejects the deployment and names the service.
@@ -36,16 +47,22 @@ pub(crate) fn resolve_contents(
                 versions.insert(key.clone(), version.unwrap_or_default());
                 continue;
             }
-            ContentSource::Inline(text) => text.clone().into_bytes(),
-            ContentSource::File(_) | ContentSource::Environment(_) => {
-                given.remove(key).ok_or_else(|| refused(ContentRefusal::NotSent(key.clone())))?
+            ContentSource::Inline(text) => {
+                seal_content(&manager.sealer, key.kind, text.as_bytes())?
             }
+            ContentSource::File(_) | ContentSource::Environment(_) => match given.remove(key) {
+                Some(v1::GivenContent { uploaded, .. })
+                    if key.kind == ContentKind::Bundle && !uploaded.is_empty() =>
+                {
+                    let content = uploaded_bundle(node, manager, &uploaded).await?;
+                    (uploaded, content)
+                }
+                Some(given) => seal_content(&manager.sealer, key.kind, &given.content)?,
+                // Only a dry run gets here without its bundles.
+                None if key.kind == ContentKind::Bundle => continue,
+                None => return Err(refused(ContentRefusal::NotSent(key.clone()))),
+            },
         };
-        if let Some(version) = version_to_keep(&state, spec, key, &plain) {
-            versions.insert(key.clone(), version);
-            continue;
-        }
-        let (version, content) = seal_content(&manager.sealer, key.kind, &plain)?;
         contents.insert(ContentId { kind: key.kind, version: version.clone() }, content);
         versions.insert(key.clone(), version);
     }
@@ -58,50 +75,41 @@ pub(crate) fn resolve_contents(
     Ok(contents)
 }
 
-/// Returns the deployed version of files that containers can write to, if their folder is missing or empty where this
-/// deployment comes from. So a deployment from another checkout does not restart a database.
-fn version_to_keep(
-    state: &State,
-    spec: &ProjectSpec,
-    key: &ContentKey,
-    plain: &[u8],
-) -> Option<String> {
-    let files = |service: &ServiceSpec| {
-        let mut files = service.container.files.iter();
-        files.find(|f| f.content == *key && f.working_copy().is_some()).cloned()
+/// Returns the bundles that a deployment ships and that the request lacks.
+pub(super) fn needed_bundles(handlings: &Handlings, given: &[v1::GivenContent]) -> Vec<String> {
+    let shipped =
+        handlings.iter().filter(|(_, handling)| matches!(handling, Handling::Ship { .. }));
+    let is_given = |key: &ContentKey| {
+        given.iter().any(|g| g.kind == key.kind.to_string() && g.name == key.name.as_str())
     };
-    spec.services.values().find_map(|service| files(service))?;
-    let project = state.projects.get(&spec.name)?;
-    let deployed = project.services.values().filter_map(|id| state.services.get(id));
-    let version =
-        deployed.map(|service| files(service.spec())).find_map(|file| Some(file?.version));
-    version.filter(|_| bundle::is_empty_folder(plain).unwrap_or(false))
+    shipped.filter(|(key, _)| !is_given(key)).map(|(key, _)| key.name.to_string()).collect()
 }
 
-/// Refuses to replace a folder on a node, to which a service has written so far, by a copy of the same folder. This
-/// happens when a cluster of one node has grown.
-pub(crate) fn check_folders_on_nodes(state: &State, spec: &ProjectSpec) -> Result<(), Status> {
-    for (name, service) in &spec.services {
-        let Some(deployed) = state.service(&spec.name, name) else { continue };
-        let written = |target: &str| {
-            deployed.spec().container.mounts.iter().find_map(|mount| match &mount.source {
-                MountSource::Bind(path) if mount.target == target && !mount.read_only => Some(path),
-                _ => None,
-            })
-        };
-        let mut copies = service.container.files.iter().filter(|f| f.working_copy().is_some());
-        let Some((file, path)) = copies.find_map(|f| Some((f, written(&f.target)?))) else {
-            continue;
-        };
-        let newest = state.tasks_of(deployed.id).max_by_key(|task| task.id);
-        let node = newest.and_then(|task| state.nodes.get(&task.node));
-        let node = node.map_or("NODE".to_owned(), |node| node.name.to_string());
-        return Err(Status::failed_precondition(format!(
-            "{}/{name} keeps its data for {} in {path} on {node}; to keep using that folder, add the placement constraint `node.hostname == {node}`",
-            spec.name, file.target
-        )));
-    }
-    Ok(())
+/// Encrypts a large bundle and stores it on a majority of the managers.
+pub(super) async fn upload_bundle(
+    node: &NodeContext,
+    manager: &ManagerDriver,
+    chunks: Streaming<v1::BundleChunk>,
+) -> Result<v1::UploadBundleReply, Status> {
+    let archive = join_chunks(chunks).await?;
+    let version = tokio::task::block_in_place(move || {
+        let (version, content) = seal_content(&manager.sealer, ContentKind::Bundle, &archive)?;
+        let written = BundleStore::new(&node.data_dir).write(&version, &content.bytes.0);
+        written.map(|()| version).map_err(|e| large_bundles::storage_error(&e))
+    })?;
+    large_bundles::keep_on_majority(node, manager, &version).await?;
+    Ok(v1::UploadBundleReply { version })
+}
+
+/// Returns the state's entry for an uploaded bundle, once a majority of the managers has confirmed its copy.
+async fn uploaded_bundle(
+    node: &NodeContext,
+    manager: &ManagerDriver,
+    version: &str,
+) -> Result<Content, Status> {
+    large_bundles::keep_on_majority(node, manager, version).await?;
+    let size = BundleStore::new(&node.data_dir).size(version);
+    size.map(Content::outside_log).map_err(|e| large_bundles::storage_error(&e))
 }
 
 /// Checks that the secrets of each TLS rule are a certificate and its key, because no node could use them otherwise.

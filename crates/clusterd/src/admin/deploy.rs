@@ -3,7 +3,7 @@
 
 use crate::admin::names::unresolved_names;
 use crate::admin::write::{propose, scaled};
-use crate::admin::{contents, volumes};
+use crate::admin::{contents, folders, missing_paths, volumes};
 use crate::manager_driver::ManagerDriver;
 use crate::manager_driver::sealed::LOGIN_PURPOSE;
 use crate::manager_driver::status::refusal_status;
@@ -40,18 +40,26 @@ pub(crate) async fn deploy(
     if !missing.is_empty() && !message.allow_host {
         return Err(refusal_status(&Refusal::PrivilegesNotGranted { project: spec.name, missing }));
     }
-    contents::check_folders_on_nodes(&manager.log.state(), &spec)?;
-    let (mut remarks, missing_images) =
+    let mut remarks = Vec::new();
+    let handlings = decide_folders(node, manager, &mut spec, &message, &mut remarks).await?;
+    let needed_bundles = contents::needed_bundles(&handlings, &message.contents);
+    if !needed_bundles.is_empty() && !message.dry_run {
+        return Ok(v1::DeployReply { needed_bundles, ..v1::DeployReply::default() });
+    }
+    let (image_remarks, missing_images) =
         resolve_images(node, manager, &mut spec, &message.logins, &message.buildable_images)
             .await?;
     if !missing_images.is_empty() {
         return Ok(v1::DeployReply { missing_images, ..v1::DeployReply::default() });
     }
+    remarks.extend(image_remarks);
     spec.source = compose::canonical(&spec);
+    folders::apply(&manager.log.state(), &mut spec, &handlings, &message.sources);
     let adoptions = volumes::deploy::check(node, &manager.log.state(), &spec, &mut remarks).await?;
     let mut spec = adapt_to_cluster(manager, spec, &mut remarks)?;
     remarks.extend(super::certificates::adapt_project(&manager.log.state(), &mut spec));
-    let contents = contents::resolve_contents(manager, &mut spec, message.contents)?;
+    let contents =
+        contents::resolve_contents(node, manager, &mut spec, message.contents, &handlings).await?;
     if message.dry_run {
         return Ok(v1::DeployReply { remarks, ..v1::DeployReply::default() });
     }
@@ -79,8 +87,41 @@ pub(crate) async fn deploy(
         remarks,
         scaled: scaled(&counts),
         changed,
-        missing_images,
+        ..v1::DeployReply::default()
     })
+}
+
+/// Decides what becomes of the files and folders that services mount, after asking the nodes about new ones.
+async fn decide_folders(
+    node: &NodeContext,
+    manager: &ManagerDriver,
+    spec: &mut ProjectSpec,
+    message: &v1::DeployRequest,
+    remarks: &mut Vec<String>,
+) -> Result<folders::Handlings, Status> {
+    let state = manager.log.state();
+    let deployment = folders::Deployment { state: &state, spec, sources: &message.sources };
+    let candidates = missing_paths::candidates(&state, spec, &message.missing_paths);
+    let paths = [deployment.new_paths(), candidates.clone()].concat();
+    let answers = missing_paths::ask_nodes(node, &state, paths).await;
+    let is_client =
+        |answer: &v1::PathsReply| !answer.machine.is_empty() && answer.machine == message.machine;
+    // Several nodes may share one kernel. The client is then most likely on the one that it has called.
+    let on_machine = answers.iter().filter(|(_, answer)| is_client(answer));
+    let client =
+        on_machine.max_by_key(|(id, _)| **id == node.id()).map(|(id, answer)| (*id, answer));
+    // Without its answer, this node would copy a folder that a container may be writing to.
+    if message.machine == api::machine_id()
+        && client.is_none()
+        && !deployment.new_paths().is_empty()
+    {
+        return Err(Status::failed_precondition(
+            "cannot check whether containers are using the mounted folders: the container engine of this node does not answer",
+        ));
+    }
+    let handlings = deployment.decide(client, remarks).map_err(Status::failed_precondition)?;
+    missing_paths::add_host_folders(&state, spec, &candidates, &answers, remarks);
+    Ok(handlings)
 }
 
 /// Adapts the project to the cluster's feature level. Adds a remark if its networks cannot be separated.

@@ -8,9 +8,12 @@ pub(crate) mod contents;
 mod deploy;
 mod doctor;
 pub(crate) mod event_fields;
+mod folder_summary;
+mod folders;
 mod inspect;
 mod jobs;
 mod logs;
+mod missing_paths;
 mod names;
 mod networks;
 pub(crate) mod policy;
@@ -85,7 +88,13 @@ impl Admin for AdminService {
         let project = &request.get_ref().project;
         let (services, projects) =
             with_subject(&manager, &reading, |s| (s.services(project), s.projects()));
-        Ok(Response::new(v1::ServicesReply { read: Some(reading.info), services, projects }))
+        let folders = folder_summary::folders(&reading.state, project);
+        Ok(Response::new(v1::ServicesReply {
+            read: Some(reading.info),
+            services,
+            projects,
+            folders,
+        }))
     }
 
     async fn replicas(
@@ -105,7 +114,13 @@ impl Admin for AdminService {
             services.retain(|s| message.services.is_empty() || message.services.contains(&s.name));
             remarks.extend(services.iter().filter_map(autoscaling::remark));
         }
-        Ok(Response::new(v1::ReplicasReply { read: Some(reading.info), replicas, remarks }))
+        let folders = folder_summary::mounted_by(&reading.state, &read.project, &message.services);
+        Ok(Response::new(v1::ReplicasReply {
+            read: Some(reading.info),
+            replicas,
+            remarks,
+            folders,
+        }))
     }
 
     type EventsStream = streams::Replies<v1::EventsReply>;
@@ -142,6 +157,14 @@ impl Admin for AdminService {
     ) -> Result<Response<v1::DeployReply>, Status> {
         let (node, manager) = self.authorize(&request)?;
         deploy::deploy(&node, &manager, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn upload_bundle(
+        &self,
+        request: Request<Streaming<v1::BundleChunk>>,
+    ) -> Result<Response<v1::UploadBundleReply>, Status> {
+        let (node, manager) = self.authorize(&request)?;
+        contents::upload_bundle(&node, &manager, request.into_inner()).await.map(Response::new)
     }
 
     async fn scale(

@@ -183,10 +183,12 @@ pub(crate) fn status(manager: &ManagerDriver, reading: Reading) -> v1::StatusRep
         nodes,
         services,
         losses,
+        folders: super::folder_summary::folders(state, ""),
         remarks: [
             remarks(state, quorum),
             autoscaling,
             super::rollout::remarks(state, "", &[]),
+            super::folder_summary::remarks(state),
             super::certificates::warnings(state, clock::wall_time()),
         ]
         .concat(),

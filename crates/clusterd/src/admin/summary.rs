@@ -381,7 +381,7 @@ pub(crate) fn remarks(state: &State, quorum: (u32, u32)) -> Vec<String> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::manager_driver::plan_cache::PlanCache;
     use api::v1::waiting_info::Kind;
@@ -391,14 +391,14 @@ mod tests {
     use planner::Settings;
     use std::collections::BTreeSet;
 
-    fn apply(state: &mut State, command: Command) {
+    pub(in crate::admin) fn apply(state: &mut State, command: Command) {
         let entry = Entry { at: Time(1_000), wall: WallTime(0), request: None, command };
         let outcome = state.apply(state.index + 1, &entry);
         assert!(!matches!(outcome, model::Outcome::Refused(_)), "{outcome:?}");
     }
 
-    /// Returns a cluster with one node and a service that reserves memory for one of its two replicas.
-    fn state() -> State {
+    /// Returns a cluster with one node and no project.
+    pub(in crate::admin) fn empty_cluster() -> State {
         let token = JoinToken { digest: String::new(), sealed: Vec::new() };
         let info = NodeInfo {
             milli_cpus: 4_000,
@@ -429,6 +429,12 @@ mod tests {
             first_node,
         };
         apply(&mut state, Command::CreateCluster(create));
+        state
+    }
+
+    /// Returns a cluster with one node and a service that reserves memory for one of its two replicas.
+    fn state() -> State {
+        let mut state = empty_cluster();
         let resources = "resources: {reservations: {memory: 600M}}";
         let document = format!(
             "name: shop\nservices: {{web: {{image: web, deploy: {{replicas: 2, {resources}}}}}}}\n"

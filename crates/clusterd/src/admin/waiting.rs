@@ -17,6 +17,7 @@ pub(crate) fn waiting_info(reason: &Reason) -> WaitingInfo {
         Reason::VolumesOnDifferentNodes { one, other } => {
             with_nodes(Kind::VolumeNode, &[&one.1, &other.1])
         }
+        Reason::CopyUnconfirmed { node, .. } => with_nodes(Kind::CopyUnconfirmed, &[node]),
         Reason::VolumeBeingDeleted { node, .. } => with_nodes(Kind::VolumeDeletion, &[node]),
         Reason::BackingOff { remaining, failures, last_exit } => WaitingInfo {
             failures: *failures,

@@ -2,20 +2,21 @@
 //! directory per task in each. They are written before the container is created, survive the daemon, and are
 //! removed after the container.
 
-use crate::agent_driver::working_copies;
+use crate::agent_driver::{shipped_files, working_copies};
 use crate::bundle;
 use crate::config::Config;
 use crate::node::NodeContext;
 use crate::node::manager_client::fetch_content;
 use agent::{ActionResult, ContainerConfig, ContentDirectories, ContentFile};
 use anyhow::Context;
-use model::{ContentId, ContentKind, TaskId, VolumeKey};
+use model::{ContentId, ContentKind, CopyState, TaskId, VolumeKey, WatchedCopy};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
+use tracing::warn;
 
 /// Directory for files of projects that containers can write to, in the data directory.
 pub(crate) const WORKING_COPIES: &str = "folders";
@@ -120,6 +121,22 @@ impl ContainerFiles {
             .map_err(failed)?;
         }
         Ok(())
+    }
+
+    /// Compares a working copy with its bundle. Returns `None` if there is no result yet.
+    pub(super) async fn compare_working_copy(
+        self: &Arc<Self>,
+        copy: &WatchedCopy,
+    ) -> Option<CopyState> {
+        let (this, known) = (Arc::clone(self), copy.state);
+        let path = self.directories.working_copy(&copy.volume.project, &copy.volume.volume);
+        let compared = tokio::task::spawn_blocking(move || {
+            // A copy is never compared in the middle of an update. Waiting for one would count as time spent here.
+            let _changing = this.changing.try_lock().ok()?;
+            let state = shipped_files::compare(Path::new(&path), known);
+            state.inspect_err(|error| warn!(%error, "cannot examine {path}")).ok()?
+        });
+        compared.await.ok()?
     }
 
     /// Removes the working copy of a volume, if it is one.

@@ -1,8 +1,10 @@
 //! Drives the `Agent` value: passes events to it and executes its outputs. It decides nothing itself.
 
 pub(crate) mod container_files;
+pub(crate) mod copy_reports;
 pub(crate) mod heartbeats;
 pub(crate) mod session;
+mod shipped_files;
 mod working_copies;
 
 use crate::agent_driver::container_files::ContainerFiles;

@@ -22,7 +22,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Delay before the next manager is tried.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Timeout of a report.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(4);
+pub(super) const REPORT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The session with the manager that currently serves this node.
 pub(crate) struct Session {

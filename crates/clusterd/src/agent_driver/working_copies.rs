@@ -4,37 +4,15 @@
 //! The directory of a volume has the files under `content`, and what was shipped in `shipped.json`.
 
 use crate::agent_driver::container_files::{SupplyError, create_directory, ignore_missing};
+use crate::agent_driver::shipped_files::{Shipped, list, stamps};
 use crate::bundle;
-use crate::data_dir::write_atomically;
 use agent::{ContentFile, WorkingCopyMount};
 use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags, openat2, renameat, unlinkat};
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use tracing::warn;
-
-/// What was copied from the last bundle.
-#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Shipped {
-    /// Version of the bundle.
-    version: String,
-    /// An update to this version was interrupted.
-    is_incomplete: bool,
-    /// Files and links by path. The path of a single file is empty.
-    files: BTreeMap<PathBuf, FileStamp>,
-}
-
-/// Changes whenever the content of a file does.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct FileStamp {
-    bytes: u64,
-    /// Modification time in seconds and nanoseconds.
-    modified: (i64, i64),
-}
 
 /// Creates the working copy of a mount, or updates it if no container has changed it.
 pub(super) fn prepare(
@@ -46,7 +24,6 @@ pub(super) fn prepare(
     let failed =
         |e: io::Error| SupplyError::Retry(format!("cannot prepare {}: {e}", content.display()));
     let directory = content.parent().expect("a working copy has a directory of its own");
-    let record = directory.join("shipped.json");
     let version = &file.content.version;
     if content.symlink_metadata().is_err() {
         if copy.must_exist {
@@ -56,22 +33,21 @@ pub(super) fn prepare(
             )));
         }
         create_directory(directory).map_err(failed)?;
-        create(content, archive, &record, version).map_err(failed)?;
+        create(content, archive, version).map_err(failed)?;
     } else {
-        let shipped = ignore_missing(fs::read(&record)).map_err(failed)?;
-        let shipped = shipped.and_then(|text| serde_json::from_slice::<Shipped>(&text).ok());
+        let shipped = Shipped::read(content).map_err(failed)?;
         if shipped.as_ref().is_none_or(|s| s.version != *version || s.is_incomplete) {
             let shipped = shipped.unwrap_or_default();
-            update(content, archive, &shipped, &record, version).map_err(failed)?;
+            update(content, archive, shipped, version).map_err(failed)?;
         }
     }
     create_subfolder(content, &copy.subpath).map_err(failed)
 }
 
 /// Unpacks the first bundle. The record comes first, so that files never exist without one.
-fn create(content: &Path, archive: &[u8], record: &Path, version: &str) -> io::Result<()> {
+fn create(content: &Path, archive: &[u8], version: &str) -> io::Result<()> {
     let new = unpack_next(content, archive)?;
-    save_record(record, version, list(&new)?, false)?;
+    Shipped::new(version, stamps(&new)?).save(content)?;
     fs::rename(new, content)
 }
 
@@ -105,25 +81,18 @@ fn create_subfolder(content: &Path, subpath: &str) -> io::Result<()> {
 
 /// Replaces the files of the last bundle by those of a new one. Does nothing if a container has changed one of them, or
 /// has added a file that the new bundle also has.
-fn update(
-    content: &Path,
-    archive: &[u8],
-    shipped: &Shipped,
-    record: &Path,
-    version: &str,
-) -> io::Result<()> {
+fn update(content: &Path, archive: &[u8], shipped: Shipped, version: &str) -> io::Result<()> {
     let new = unpack_next(content, archive)?;
-    let (present, next) = (list(content)?, list(&new)?);
+    let (present, next) = (list(content)?, stamps(&new)?);
     // The folder does not exist on the machine that deployed, or it is empty there.
     if next.is_empty() {
         return remove(&new);
     }
-    let was_changed = |(path, stamp): (&PathBuf, &FileStamp)| present.get(path) != Some(stamp);
-    let was_added = |path: &Path| present.contains_key(path) && !shipped.files.contains_key(path);
+    let was_added = |path: &Path| present.contains(path) && !shipped.files.contains_key(path);
     let is_changed = shipped.version.is_empty()
-        || shipped.files.iter().any(was_changed)
+        || !shipped.is_intact(content)
         || next.keys().any(|path| path.ancestors().any(was_added))
-        || present.keys().any(|path| {
+        || present.iter().any(|path| {
             was_added(path) && path.ancestors().any(|folder| next.contains_key(folder))
         })
         || new.is_dir() != content.is_dir();
@@ -132,11 +101,12 @@ fn update(
             "a container has changed {}; it keeps its files instead of those of the deployment",
             content.display()
         );
+        Shipped { refused_update: true, ..shipped }.save(content)?;
         return remove(&new);
     }
     let mut all = shipped.files.clone();
     all.extend(next.clone());
-    save_record(record, version, all, true)?;
+    Shipped { is_incomplete: true, ..Shipped::new(version, all) }.save(content)?;
     if new.is_dir() {
         let root = fs::File::open(content)?;
         for path in shipped.files.keys().filter(|path| !next.contains_key(*path)) {
@@ -146,7 +116,7 @@ fn update(
     } else {
         fs::rename(&new, content)?;
     }
-    save_record(record, version, next, false)
+    Shipped::new(version, next).save(content)
 }
 
 /// Opens a folder in a working copy. Containers may change links at any time, so none is followed.
@@ -181,41 +151,13 @@ fn merge(from: &Path, to: BorrowedFd<'_>) -> io::Result<()> {
     fs::remove_dir(from)
 }
 
-fn save_record(
-    record: &Path,
-    version: &str,
-    files: BTreeMap<PathBuf, FileStamp>,
-    is_incomplete: bool,
-) -> io::Result<()> {
-    let shipped = Shipped { version: version.to_owned(), is_incomplete, files };
-    let text = serde_json::to_vec(&shipped)?;
-    write_atomically(record, &text, 0o600).map_err(io::Error::other)
-}
-
-/// Lists the files and links of a folder, or a single file under an empty path.
-fn list(root: &Path) -> io::Result<BTreeMap<PathBuf, FileStamp>> {
-    let (mut files, mut pending) = (BTreeMap::new(), vec![PathBuf::new()]);
-    while let Some(path) = pending.pop() {
-        let full = if path.as_os_str().is_empty() { root.to_path_buf() } else { root.join(&path) };
-        let metadata = full.symlink_metadata()?;
-        if metadata.is_dir() {
-            for entry in fs::read_dir(&full)? {
-                pending.push(path.join(entry?.file_name()));
-            }
-        } else {
-            let modified = (metadata.mtime(), metadata.mtime_nsec());
-            files.insert(path, FileStamp { bytes: metadata.len(), modified });
-        }
-    }
-    Ok(files)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::agent_driver::shipped_files::compare;
     use flate2::Compression;
     use flate2::write::GzEncoder;
-    use model::{ContentId, ContentKind};
+    use model::{ContentId, ContentKind, CopyState};
 
     /// Packs files of a folder, or a single file without a name.
     fn pack(files: &[(&str, &str)]) -> Vec<u8> {
@@ -282,7 +224,7 @@ mod tests {
                 let full = full.to_str().unwrap().trim_end_matches('/');
                 format!("{}={}", path.display(), fs::read_to_string(full).unwrap())
             };
-            files.keys().map(text).collect()
+            files.iter().map(text).collect()
         }
     }
 
@@ -305,6 +247,33 @@ mod tests {
         fs::write(rig.content().join("b"), "changed").unwrap();
         rig.deploy("6", &[("b", "6")]).unwrap();
         assert_eq!(rig.files(), ["a/f=5", "b=changed", "log=added"]);
+    }
+
+    #[test]
+    fn copies_count_as_changed_only_if_their_bytes_differ() {
+        let rig = Rig::new();
+        let state = || compare(&rig.content(), CopyState::Unchanged).unwrap();
+        assert_eq!(state(), Some(CopyState::Unchanged), "it does not exist yet");
+        rig.deploy("1", &[("a", "1"), ("b/c", "1")]).unwrap();
+        assert_eq!(state(), Some(CopyState::Unchanged));
+        fs::write(rig.content().join("a"), "1").unwrap();
+        assert_eq!(state(), Some(CopyState::Unchanged), "the same bytes were written again");
+        rig.deploy("2", &[("a", "2"), ("b/c", "1")]).unwrap();
+        assert_eq!(
+            (state(), rig.files()),
+            (Some(CopyState::Unchanged), vec!["a=2".into(), "b/c=1".into()])
+        );
+        fs::write(rig.content().join("b/log"), "").unwrap();
+        assert_eq!(state(), Some(CopyState::Extended));
+        rig.deploy("3", &[("b/log", "3")]).unwrap();
+        assert_eq!(state(), Some(CopyState::Modified), "it refused an update");
+        let file = Rig::new();
+        file.deploy("1", &[("", "1")]).unwrap();
+        fs::write(file.content(), "2").unwrap();
+        assert_eq!(
+            compare(&file.content(), CopyState::Unchanged).unwrap(),
+            Some(CopyState::Modified)
+        );
     }
 
     #[test]

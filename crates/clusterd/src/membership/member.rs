@@ -2,6 +2,7 @@
 
 use crate::agent_driver::AgentDriver;
 use crate::agent_driver::container_files::{self, ContainerFiles};
+use crate::agent_driver::copy_reports;
 use crate::agent_driver::heartbeats;
 use crate::agent_driver::session::Session;
 use crate::config::Config;
@@ -86,6 +87,7 @@ impl Member {
             node.update_peers(view.index, &view.nodes);
         }
         let session = Session::start(Arc::clone(&node), Arc::clone(&agent_driver), outgoing, tasks);
+        tasks.spawn(copy_reports::report_changes(Arc::clone(&agent_driver), Arc::clone(&session)));
         let edge = EdgeLink::start(&node, agent_driver.views(), tasks);
         tasks.spawn(heartbeats::send_beats(Arc::clone(&node)));
         let facts_reporter = tasks.spawn(node_facts::report_changes(
@@ -193,6 +195,8 @@ fn start_managing_on(node: &Arc<NodeContext>, log: consensus::Log, key: ClusterK
     node.manager_tasks
         .spawn(Arc::clone(&manager).track_applied_index(node.applied_index.subscribe()));
     node.manager_tasks.spawn(super::autoscaling::run(Arc::clone(node), Arc::clone(&manager)));
+    node.manager_tasks
+        .spawn(super::large_bundles::follow_state(Arc::clone(node), Arc::clone(&manager)));
     node.set_manager(Some(manager));
 }
 

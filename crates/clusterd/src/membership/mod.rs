@@ -9,6 +9,7 @@ pub(crate) mod exclusion;
 pub(crate) mod found;
 pub(crate) mod host;
 pub(crate) mod join;
+pub(crate) mod large_bundles;
 pub(crate) mod leave;
 pub(crate) mod member;
 mod mesh;

@@ -129,6 +129,8 @@ async fn demote(node: &NodeContext) {
         warn!(%error, "failed to hand over leadership");
     }
     // Deleted before the slow steps, because the daemon may be stopped during them.
+    // The directory is missing unless a project shipped large files, and they are unreadable without the key.
+    let _ = std::fs::remove_dir_all(node.data_dir.bundles());
     if let Err(error) = std::fs::remove_file(node.data_dir.cluster_key()) {
         warn!(%error, "failed to remove the cluster key");
     }

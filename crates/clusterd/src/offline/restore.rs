@@ -3,6 +3,7 @@
 //! former managers are rejected until they rejoin.
 
 use crate::admin::backup;
+use crate::bundle_store::BundleStore;
 use crate::clock;
 use crate::config::Config;
 use crate::data_dir::{self, DataDir, NodeCredentials, NodeRecord};
@@ -43,7 +44,7 @@ pub(crate) async fn restore(config: &Config, args: &RestoreArgs) -> anyhow::Resu
     let data_dir = DataDir::open(&config.data_dir)?;
     let _lock = data_dir.lock().context("stop the daemon first (`systemctl stop clusterd`)")?;
     // Opens the backup first, so that nobody gives up this host's data for a backup that cannot be opened.
-    let (cluster_key, image) = read(args)?;
+    let (cluster_key, bundles, image) = read(args)?;
     refuse_member(&data_dir)?;
     let manager = replaced_manager(&image.state, &args.replace)?;
     refuse_if_managers_reachable(&image.state).await?;
@@ -60,6 +61,10 @@ pub(crate) async fn restore(config: &Config, args: &RestoreArgs) -> anyhow::Resu
     };
     let others = names(image.state.managers().filter(|n| n.id != record.node));
     let index = image.state.index;
+    let store = BundleStore::new(&data_dir);
+    for (version, sealed) in &bundles {
+        store.write(version, sealed).context("failed to restore the shipped files")?;
+    }
     write(&data_dir, &record, config.edge_listen.port(), &cluster_key, image)?;
     let out = if others.is_empty() {
         String::new()
@@ -110,12 +115,14 @@ fn refuse_member(data_dir: &DataDir) -> anyhow::Result<()> {
 }
 
 /// Reads and decrypts the backup.
-pub(crate) fn read(args: &RestoreArgs) -> anyhow::Result<(ClusterKey, RecoveryImage)> {
+pub(crate) fn read(
+    args: &RestoreArgs,
+) -> anyhow::Result<(ClusterKey, backup::Bundles, RecoveryImage)> {
     let passphrase = passphrase(&args.passphrase_file)?;
     let shown = args.file.display();
     let sealed = fs::read(&args.file).with_context(|| format!("cannot read {shown}"))?;
     let whole = passphrase.open(&sealed).with_context(|| format!("cannot open {shown}"))?;
-    let (key, copy) =
+    let (key, bundles, copy) =
         backup::split(&whole).with_context(|| format!("{shown} is not a cluster backup"))?;
     let image = RecoveryImage::from_backup(copy)?;
     let level = image.state.feature_level;
@@ -125,7 +132,7 @@ pub(crate) fn read(args: &RestoreArgs) -> anyhow::Result<(ClusterKey, RecoveryIm
             limits::FEATURE_LEVEL
         );
     }
-    Ok((key, image))
+    Ok((key, bundles, image))
 }
 
 fn passphrase(file: &Path) -> anyhow::Result<Passphrase> {

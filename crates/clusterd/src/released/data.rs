@@ -108,6 +108,6 @@ fn a_backup_of_the_first_release_is_complete() {
     else {
         panic!()
     };
-    let (key, image) = restore::read(&arguments).unwrap();
+    let (key, _, image) = restore::read(&arguments).unwrap();
     assert_complete(&image.state, &key);
 }

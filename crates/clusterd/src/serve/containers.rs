@@ -2,7 +2,7 @@
 
 use crate::membership::host::Host;
 use crate::node::NodeContext;
-use crate::serve::{terminal, volumes};
+use crate::serve::{host_paths, terminal, volumes};
 use crate::transport::authorization;
 use agent::ContainerId;
 use api::v1::{self, containers_server::Containers, exec_request};
@@ -107,6 +107,17 @@ impl Containers for ContainersService {
         let node = self.authorize(&request)?;
         let removed = node.engine.remove_own_volume(&request.get_ref().engine_name).await;
         removed.map(|()| Response::new(v1::RemoveVolumeReply {})).map_err(|f| engine_error(&f))
+    }
+
+    async fn paths(
+        &self,
+        request: Request<v1::PathsRequest>,
+    ) -> Result<Response<v1::PathsReply>, Status> {
+        let node = self.authorize(&request)?;
+        let mounts = node.engine.foreign_mounts().await.map_err(|f| engine_error(&f))?;
+        let paths = request.into_inner().paths;
+        let examined = tokio::task::spawn_blocking(move || host_paths::examine(paths, &mounts));
+        examined.await.map(Response::new).map_err(|e| Status::internal(e.to_string()))
     }
 
     type ExecStream = Replies<v1::ExecReply>;

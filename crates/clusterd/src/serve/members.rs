@@ -1,14 +1,19 @@
 //! The `Members` service: what managers do for nodes. Every call except `Join` identifies the node by its
 //! certificate.
 
+use crate::bundle_store::BundleStore;
 use crate::manager_driver::ManagerDriver;
 use crate::manager_driver::request_limits::{check_rate, rate_limited};
 use crate::manager_driver::sealed::sign_node_certificate;
 use crate::manager_driver::status::refusal_status;
+use crate::membership::large_bundles;
 use crate::serve::{admission, contents, node_reports, watch};
 use crate::transport::authorization::{self, RequiredRole};
 use api::v1::{self, members_server::Members};
-use model::{Availability, Command, Outcome, RemoveNode, SetNode, State, UpdateNodeInfo, limits};
+use model::{
+    Availability, Command, ContentId, ContentKind, NodeId, Outcome, RemoveNode, SetNode, State,
+    UpdateNodeInfo, limits,
+};
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -26,6 +31,16 @@ type Replies<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 impl MembersService {
     fn manager(&self) -> Result<Arc<ManagerDriver>, Status> {
         self.node.manager()
+    }
+
+    /// Fails unless this node is a manager and a node with this role calls. Returns the caller's ID.
+    fn authorize<T>(
+        &self,
+        request: &Request<T>,
+        role: RequiredRole,
+    ) -> Result<(Arc<ManagerDriver>, NodeId), Status> {
+        let manager = self.manager()?;
+        Ok((manager, self.node.access.authorize_node(&authorization::caller(request), role)?))
     }
 }
 
@@ -185,8 +200,61 @@ impl Members for MembersService {
             .node
             .access
             .authorize_node(&authorization::caller(&request), RequiredRole::Node)?;
-        let content = contents::read_for_node(&manager, node, request.get_ref()).await?;
+        let v1::ContentRequest { kind, version } = request.into_inner();
+        let id = ContentId { kind: api::parse("kind", &kind)?, version };
+        let content = contents::read_for_node(&self.node, &manager, node, id).await?;
         Ok(Response::new(v1::ContentReply { content }))
+    }
+
+    type BundleStream = Replies<v1::BundleChunk>;
+
+    async fn bundle(
+        &self,
+        request: Request<v1::BundleRequest>,
+    ) -> Result<Response<Self::BundleStream>, Status> {
+        let (manager, node) = self.authorize(&request, RequiredRole::Node)?;
+        let own = Arc::clone(&self.node);
+        let id = ContentId { kind: ContentKind::Bundle, version: request.into_inner().version };
+        let read = async move { contents::read_for_node(&own, &manager, node, id).await };
+        Ok(Response::new(Box::pin(contents::stream_bundle(read))))
+    }
+
+    type SealedBundleStream = Replies<v1::BundleChunk>;
+
+    async fn sealed_bundle(
+        &self,
+        request: Request<v1::BundleRequest>,
+    ) -> Result<Response<Self::SealedBundleStream>, Status> {
+        self.authorize(&request, RequiredRole::Manager)?;
+        let (store, version) =
+            (BundleStore::new(&self.node.data_dir), request.into_inner().version);
+        let read = async move {
+            tokio::task::block_in_place(|| store.read(&version))
+                .map_err(|e| large_bundles::storage_error(&e))
+        };
+        Ok(Response::new(Box::pin(contents::stream_bundle(read))))
+    }
+
+    async fn keep_bundle(
+        &self,
+        request: Request<v1::BundleRequest>,
+    ) -> Result<Response<v1::KeepBundleReply>, Status> {
+        let (manager, _) = self.authorize(&request, RequiredRole::Manager)?;
+        large_bundles::keep(&self.node, &manager, &request.get_ref().version).await?;
+        Ok(Response::new(v1::KeepBundleReply {}))
+    }
+
+    async fn report_copies(
+        &self,
+        request: Request<v1::ReportCopiesRequest>,
+    ) -> Result<Response<v1::ReportReply>, Status> {
+        let (manager, node) = self.authorize(&request, RequiredRole::Node)?;
+        check_rate(&manager.limits.reports, node, 1)?;
+        let report = node_reports::copies(node, request.into_inner())?;
+        if !report.copies.is_empty() {
+            manager.propose(Command::ReportCopies(report), None).await?;
+        }
+        Ok(Response::new(v1::ReportReply {}))
     }
 
     async fn key(
@@ -217,7 +285,7 @@ fn is_up_to_date(state: &State, refresh: &UpdateNodeInfo) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use model::{NodeId, Time};
+    use model::Time;
 
     #[test]
     fn detects_new_info_and_cancelled_absences() {

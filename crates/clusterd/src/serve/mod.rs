@@ -4,6 +4,7 @@
 mod admission;
 mod containers;
 mod contents;
+mod host_paths;
 mod local;
 mod members;
 pub(crate) mod metrics;

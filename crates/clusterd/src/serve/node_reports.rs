@@ -2,7 +2,8 @@
 //! manager stores the log.
 
 use api::v1;
-use model::{NodeId, NodeInfo, Report, limits};
+use api::v1::copy_status::State;
+use model::{CopyReport, CopyState, NodeId, NodeInfo, Report, limits};
 use tonic::Status;
 
 /// Maximum length of a text in the node information; longer than what the state keeps.
@@ -42,6 +43,21 @@ pub(super) fn report(node: NodeId, message: v1::ReportRequest) -> Result<Report,
         statuses: message.statuses.into_iter().map(status).collect::<Result<_, _>>()?,
         deleted_volumes: volumes.collect::<Result<_, _>>()?,
     })
+}
+
+/// Returns the truncated report about a node's working copies.
+pub(super) fn copies(node: NodeId, message: v1::ReportCopiesRequest) -> Result<CopyReport, Status> {
+    let copy = |status: v1::CopyStatus| {
+        let state = match status.state() {
+            State::Unspecified => return Err(Status::invalid_argument("missing field `state`")),
+            State::Unchanged => CopyState::Unchanged,
+            State::Extended => CopyState::Extended,
+            State::Modified => CopyState::Modified,
+        };
+        Ok((status.volume.unwrap_or_default().try_into()?, state))
+    };
+    let copies = message.copies.into_iter().take(limits::MAX_STATUSES_PER_REPORT).map(copy);
+    Ok(CopyReport { node, copies: copies.collect::<Result<_, _>>()? })
 }
 
 fn truncate_text(text: &mut String, bytes: usize) {

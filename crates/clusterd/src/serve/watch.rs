@@ -119,6 +119,7 @@ fn is_changed(last: &NodeView, fresh: &NodeView) -> bool {
         tcp_routes: routes,
         udp_routes: datagrams,
         http_routes: sites,
+        watched_copies,
         nodes,
         volumes_to_delete,
         adopted_to_delete,
@@ -130,6 +131,7 @@ fn is_changed(last: &NodeView, fresh: &NodeView) -> bool {
         || last.tcp_routes != *routes
         || last.udp_routes != *datagrams
         || last.http_routes != *sites
+        || last.watched_copies != *watched_copies
         || last.nodes != *nodes
         || last.mesh != *mesh
 }

@@ -39,6 +39,7 @@ const ROLES: [(Access, &[&str]); 6] = [
             "Admin/Events",
             "Admin/Inspect",
             "Admin/Deploy",
+            "Admin/UploadBundle",
             "Admin/Scale",
             "Admin/Down",
             "Admin/Run",
@@ -78,6 +79,7 @@ const ROLES: [(Access, &[&str]); 6] = [
         Access::Operator,
         &[
             "Containers/Usage",
+            "Containers/Paths",
             "Containers/Volumes",
             "Containers/RemoveVolume",
             "Containers/Logs",
@@ -91,6 +93,8 @@ const ROLES: [(Access, &[&str]); 6] = [
         Access::Manager,
         &[
             "Members/Key",
+            "Members/SealedBundle",
+            "Members/KeepBundle",
             "Raft/Append",
             "Raft/Vote",
             "Raft/PreVote",
@@ -112,6 +116,8 @@ const ROLES: [(Access, &[&str]); 6] = [
             "Members/Refresh",
             "Members/Depart",
             "Members/Content",
+            "Members/Bundle",
+            "Members/ReportCopies",
         ],
     ),
     (Access::Token, &["Members/Join"]),

@@ -222,7 +222,10 @@ pub(super) const MOUNT: KeyTable = &[
 
 pub(super) const MOUNT_BIND: KeyTable = &[
     ("propagation", Honoured),
-    ("create_host_path", Harmless("a missing folder is always an error and is never created")),
+    (
+        "create_host_path",
+        Harmless("a missing folder is created if it is writable and no node has it"),
+    ),
     ("recursive", Honoured),
     ("selinux", Honoured),
 ];

@@ -5,9 +5,8 @@
 //! Otherwise the files become a volume, which all of these mounts share.
 
 use crate::diagnostics::{Location, sanitize};
-use crate::limits::MAX_PROJECT_CONTENT_BYTES;
-use crate::reader::{Reader, host_path};
-use crate::service::relative_mounts::{ALTERNATIVES, is_relative};
+use crate::reader::{MountedSource, Reader, host_path};
+use crate::service::relative_mounts::{contains, is_relative};
 use model::{
     BundleMount, ContentKey, ContentKind, ContentMount, ContentName, ContentSource, Mount,
     MountSource, ServiceName, ServiceSpec, VolumeName, VolumeSpec, WorkingCopy,
@@ -49,7 +48,7 @@ impl MountedPaths {
     }
 }
 
-/// Turns the mounts with relative sources into mounts of bundles, and packs these.
+/// Turns the mounts with relative sources into mounts of bundles.
 pub(crate) fn add_bundles(r: &mut Reader<'_>, services: &mut BTreeMap<ServiceName, ServiceSpec>) {
     let paths = MountedPaths::new(r, services);
     for (name, spec) in services {
@@ -92,7 +91,7 @@ fn written_on_node(
     written
 }
 
-/// Returns the mount of a bundle, and packs the bundle if this is its first mount.
+/// Returns the mount of a bundle, and tells the user what becomes of it.
 fn bundle_mount(
     r: &mut Reader<'_>,
     mount: &Mount,
@@ -119,13 +118,16 @@ fn bundle_mount(
         r.require_grant(at, "volumes", &message);
     }
     let working_copy = is_writable.then(|| WorkingCopy {
-        volume: bundle_name(source).as_str().parse().expect("both names have the same characters"),
+        volume: folder_volume(source),
         subpath: path[source.len()..].trim_start_matches('/').to_owned(),
         read_only: mount.read_only,
+        is_data: false,
     });
     let content = ContentKey { kind: ContentKind::Bundle, name: bundle_name(source) };
-    let exists = pack(r, &content, source, at)?;
-    r.log.note(at, describe(&name, mount, is_writable, exists));
+    if let Some(found) = examine(r, source, is_writable, at) {
+        let description = describe(&found, mount, is_writable, home_of(r, source));
+        r.log.note(at, format!("`{name}` {description}"));
+    }
     Some(ContentMount {
         content,
         external: None,
@@ -138,58 +140,94 @@ fn bundle_mount(
     })
 }
 
-/// Describes to the user how the source of a mount is deployed.
-fn describe(name: &str, mount: &Mount, is_writable: bool, exists: bool) -> String {
-    match (is_writable, exists) {
-        (false, true) => format!("`{name}` is shipped with the deployment, to every node"),
-        (false, false) => format!("`{name}` does not exist: containers get an empty folder"),
-        (true, false) => {
-            format!("`{name}` does not exist: it becomes an empty volume, which lives on one node")
+/// Describes to the user how the source of a mount is deployed. `home` is the node that already holds its data.
+fn describe(
+    found: &MountedSource,
+    mount: &Mount,
+    is_writable: bool,
+    home: Option<String>,
+) -> String {
+    if let Some(home) = home.filter(|_| is_writable) {
+        return format!("keeps its data on {}", sanitize(&home));
+    }
+    let without = match found {
+        MountedSource::Files { ignored } if *ignored > 0 => {
+            format!(" (.clusterignore leaves out {ignored})")
         }
-        (true, true) if mount.read_only => {
-            format!(
-                "`{name}` is copied to a volume, which lives on one node, because another service can write to it"
-            )
+        _ => String::new(),
+    };
+    let becomes_volume = "it becomes an empty volume, which lives on one node";
+    match (found, is_writable) {
+        (MountedSource::Unshippable(reason), _) => format!(
+            "stays in place if this machine is a node, and cannot be deployed otherwise: {}",
+            sanitize_words(reason)
+        ),
+        (MountedSource::Missing, false) => {
+            "does not exist: containers get an empty folder".to_owned()
         }
-        (true, true) => {
+        (_, false) => format!("is shipped with the deployment{without}, to every node"),
+        (MountedSource::Missing, true) => format!("does not exist: {becomes_volume}"),
+        (MountedSource::Empty, true) => format!("is empty: {becomes_volume}"),
+        (MountedSource::Data(evidence), true) => format!(
+            "holds data ({}): it stays in place if this machine is a node, and is copied to a volume on one node otherwise",
+            sanitize_words(evidence)
+        ),
+        (MountedSource::Files { .. }, true) => {
+            let advice = if mount.read_only {
+                "another mount can write to it"
+            } else {
+                "add `:ro` if it is only read"
+            };
             format!(
-                "`{name}` is copied to a volume, which lives on one node; if the container only reads it, add `:ro`"
+                "is copied to every node that needs it{without}, until a container changes it; then its services stay on that node ({advice})"
             )
         }
     }
 }
 
-/// Returns whether `outer` equals `inner` or is a folder that contains it.
-fn contains(outer: &str, inner: &str) -> bool {
-    inner.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+/// Returns the node that holds the data of a source since an earlier deployment.
+fn home_of(r: &Reader<'_>, source: &str) -> Option<String> {
+    r.options.deployer.as_ref()?.deployed_folders.get(&r.project)?.get(source)?.clone()
 }
 
-/// Packs a file or folder, unless it has been packed already. Returns whether it exists, and `None` after an
-/// error.
-fn pack(r: &mut Reader<'_>, content: &ContentKey, path: &str, at: Location) -> Option<bool> {
-    let Some(deployer) = &r.options.deployer else { return Some(true) };
-    if !r.contents.0.contains_key(content) {
-        match (deployer.files.pack)(path.strip_prefix("./").unwrap_or(path)) {
-            Ok(packed) => {
-                if !packed.exists {
-                    r.missing_bundles.insert(content.clone());
-                }
-                r.contents.0.insert(content.clone(), packed.archive);
-            }
-            Err(reason) => {
-                let message =
-                    format!("cannot ship `{}`: {}", sanitize(path), sanitize_words(&reason));
-                r.log.error_with_help(at, message, ALTERNATIVES);
-                return None;
-            }
+/// Examines a source on the deployer's machine. Returns `None` for a canonical document, and after an error.
+fn examine(
+    r: &mut Reader<'_>,
+    path: &str,
+    is_writable: bool,
+    at: Location,
+) -> Option<MountedSource> {
+    let files = r.options.deployer.as_ref()?.files;
+    let inner = path.strip_prefix("./").filter(|inner| !inner.starts_with('~')).unwrap_or(path);
+    let known = r.mounted_sources.get(path).cloned();
+    // Read-only files tie a service to a node only if the user asks for it.
+    let may_stay = is_writable || files.allow_outside || home_of(r, path).is_some();
+    let (reason, help) = match known.map_or_else(|| (files.examine)(inner), Ok) {
+        Ok(MountedSource::Unshippable(reason)) if !may_stay => (
+            reason,
+            "leave parts out with .clusterignore, put it into the image, or use it in place on a node with `--allow-host`",
+        ),
+        Ok(found) => {
+            r.mounted_sources.insert(path.to_owned(), found.clone());
+            return Some(found);
         }
-    }
-    Some(!r.missing_bundles.contains(content))
+        Err(reason) => {
+            (reason, "use a named volume, or an absolute path that exists on every node")
+        }
+    };
+    let message = format!("cannot ship `{}`: {}", sanitize(path), sanitize_words(&reason));
+    r.log.error_with_help(at, message, help);
+    None
 }
 
 /// Escapes a reason that may be longer than a quoted value.
 fn sanitize_words(reason: &str) -> String {
     reason.split(' ').map(sanitize).collect::<Vec<_>>().join(" ")
+}
+
+/// Returns the name of the volume for a file or folder with this path in the Compose file.
+pub fn folder_volume(path: &str) -> VolumeName {
+    bundle_name(path).as_str().parse().expect("both names have the same characters")
 }
 
 /// Returns the name of a bundle. It is the path, with a digest if a name cannot contain the whole path.
@@ -217,10 +255,7 @@ pub(crate) fn sources(
 ) -> impl Iterator<Item = (ContentKey, ContentSource)> {
     let files = services.values().flat_map(|spec| &spec.container.files);
     files.filter_map(|file| {
-        let bundle = file.bundle.as_ref()?;
-        let subpath = file.working_copy().map_or("", |copy| &copy.subpath);
-        let source = bundle.path.strip_suffix(subpath).unwrap_or(&bundle.path);
-        let source = source.strip_suffix('/').unwrap_or(source);
+        let source = file.bundle.as_ref()?.source();
         Some((file.content.clone(), ContentSource::File(source.to_owned())))
     })
 }
@@ -244,31 +279,6 @@ pub(crate) fn declare_volumes(
     }
 }
 
-/// Checks the size of all contents that are sent with the deployment, if it has bundles.
-pub(crate) fn check_total_size(r: &mut Reader<'_>) {
-    let contents = &r.contents.0;
-    let total: usize = contents.values().map(Vec::len).sum();
-    let mut bundles: Vec<(&ContentKey, usize)> = contents
-        .iter()
-        .filter(|(key, _)| key.kind == ContentKind::Bundle)
-        .map(|(key, archive)| (key, archive.len()))
-        .collect();
-    if bundles.is_empty() || total <= MAX_PROJECT_CONTENT_BYTES {
-        return;
-    }
-    bundles.sort_by_key(|(_, size)| std::cmp::Reverse(*size));
-    let largest = bundles.iter().take(3).map(|(key, size)| {
-        let name = key.name.as_str().strip_prefix("folder.").unwrap_or(key.name.as_str());
-        format!("{name} ({} KiB)", size >> 10)
-    });
-    let message = format!(
-        "the project's files, secrets and configs exceed {} MiB in total; the largest are {}",
-        MAX_PROJECT_CONTENT_BYTES >> 20,
-        largest.collect::<Vec<_>>().join(", ")
-    );
-    r.log.error_with_help(Location::whole_file(0), message, ALTERNATIVES);
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -282,18 +292,5 @@ mod tests {
         assert_eq!(unique.len(), names.len(), "{names:?}");
         let long = format!("./{}", "x".repeat(300));
         assert!(bundle_name(&long).as_str().len() <= 63);
-    }
-
-    #[test]
-    fn folders_contain_what_is_below_them() {
-        for (outer, inner, expected) in [
-            ("./a", "./a", true),
-            (".", "./a", true),
-            ("./a", "./a/b", true),
-            ("./a/b", "./a", false),
-            ("./a", "./ab", false),
-        ] {
-            assert_eq!(contains(outer, inner), expected, "{outer} {inner}");
-        }
     }
 }

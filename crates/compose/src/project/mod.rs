@@ -35,7 +35,6 @@ pub(crate) fn read_project(r: &mut Reader<'_>, root: &Node, name: ProjectName) -
     let mut contents = contents::load_used_contents(r, declarations.contents);
     contents.extend(bundles::sources(&services));
     bundles::declare_volumes(r, &services, &mut volumes);
-    bundles::check_total_size(r);
     let networks = networks::used_networks(declarations.networks, &services);
     ProjectSpec { name, services, volumes, contents, networks, source: String::new() }
 }

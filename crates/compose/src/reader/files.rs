@@ -5,7 +5,7 @@
 
 use crate::diagnostics::{DiagnosticLog, Location, sanitize};
 use crate::limits::MAX_COMPOSE_BYTES;
-use crate::reader::{PackFiles, ReadFile, Reader, host_path};
+use crate::reader::{ExamineSource, ReadFile, Reader, host_path};
 use crate::yaml::source_file::SourceFile;
 
 const OUTSIDE_HELP: &str = "copy the file into the folder, or allow access with `--allow-host`";
@@ -19,8 +19,8 @@ pub(crate) struct ProjectFiles<'a> {
     pub(crate) home: Option<&'a str>,
     /// Reads a file.
     pub(crate) read: ReadFile<'a>,
-    /// Packs a file or folder.
-    pub(crate) pack: PackFiles<'a>,
+    /// Examines the source of a mount.
+    pub(crate) examine: ExamineSource<'a>,
     /// Whether files outside of the project folder may be read.
     pub(crate) allow_outside: bool,
 }

@@ -50,6 +50,25 @@ pub(crate) fn normalize_relative(path: &str) -> Option<String> {
     (!path.starts_with('/')).then(|| parts.join("/"))
 }
 
+/// Returns a relative path without `.`, and with `..` only at its start.
+pub(crate) fn normalize_outward(path: &str) -> String {
+    let mut parts = Vec::new();
+    for part in path.split('/').filter(|part| !matches!(*part, "" | ".")) {
+        if part == ".." && parts.last().is_some_and(|last| *last != "..") {
+            parts.pop();
+        } else {
+            parts.push(part);
+        }
+    }
+    parts.join("/")
+}
+
+/// Whether a container may mount a path without a grant: it is absolute, in its normal form, without placeholders, and
+/// gives no access to the host.
+pub fn is_ordinary_host_path(path: &str) -> bool {
+    normalize(path) == path && !path.contains("{{") && host_exposure(path).is_none()
+}
+
 /// Returns the reason why mounting a path gives a container access to its host, or `None` if it does not.
 pub(crate) fn host_exposure(path: &str) -> Option<&'static str> {
     let path = normalize(path);

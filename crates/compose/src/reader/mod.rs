@@ -22,17 +22,29 @@ use std::collections::{BTreeMap, BTreeSet};
 /// reason if it cannot be read.
 pub type ReadFile<'a> = &'a dyn Fn(&str) -> Result<Option<Vec<u8>>, String>;
 
-/// Packs a file or folder that lies beside the Compose file. Returns the reason if it cannot be packed.
-pub type PackFiles<'a> = &'a dyn Fn(&str) -> Result<PackedFiles, String>;
+/// Examines a file or folder that services mount. Returns the reason if it must not be mounted.
+pub type ExamineSource<'a> = &'a dyn Fn(&str) -> Result<MountedSource, String>;
 
-/// A packed file or folder.
-#[derive(Clone, Debug, Default)]
-pub struct PackedFiles {
-    /// The archive.
-    pub archive: Vec<u8>,
-    /// Whether the file or folder exists. Otherwise the archive has an empty folder.
-    pub exists: bool,
+/// What the deployer's machine has at the source of a mount.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MountedSource {
+    /// Nothing.
+    Missing,
+    /// A folder or file without content.
+    Empty,
+    /// Files to ship.
+    Files {
+        /// Number of files and folders that `.clusterignore` leaves out.
+        ignored: usize,
+    },
+    /// Files that a container seems to have written, with the evidence.
+    Data(String),
+    /// Something that cannot be shipped, with the reason.
+    Unshippable(String),
 }
+
+/// The files and folders of each deployed project that have a volume: by path, the node that holds their data, if any.
+pub type DeployedFolders = BTreeMap<String, BTreeMap<String, Option<String>>>;
 
 /// Options of a load.
 pub(crate) struct LoadOptions<'a> {
@@ -58,6 +70,8 @@ pub(crate) struct Deployer<'a> {
     pub(crate) variables: BTreeMap<String, String>,
     /// Image names of services that have been built.
     pub(crate) built_images: BTreeMap<String, String>,
+    /// Files and folders that have a volume in the cluster.
+    pub(crate) deployed_folders: DeployedFolders,
 }
 
 /// State of a load: its options, the diagnostics, and what has been read so far.
@@ -88,10 +102,10 @@ pub(crate) struct Reader<'a> {
     pub(crate) images_to_build: Vec<Build>,
     /// Secrets and configs that enabled services use.
     pub(crate) used_contents: BTreeSet<ContentKey>,
-    /// Contents of secrets, configs and bundles.
+    /// Contents of secrets and configs.
     pub(crate) contents: Contents,
-    /// Bundles whose files do not exist on the deployer's machine.
-    pub(crate) missing_bundles: BTreeSet<ContentKey>,
+    /// Sources of bundles that have been examined, by path.
+    pub(crate) mounted_sources: BTreeMap<String, MountedSource>,
     /// Locations of mounts whose source is relative to the project folder, by service and target.
     pub(crate) relative_mounts: BTreeMap<(String, String), Location>,
     /// Host access that the services need.
@@ -119,7 +133,7 @@ impl<'a> Reader<'a> {
             images_to_build: Vec::new(),
             used_contents: BTreeSet::new(),
             contents: Contents::default(),
-            missing_bundles: BTreeSet::new(),
+            mounted_sources: BTreeMap::new(),
             relative_mounts: BTreeMap::new(),
             required_privileges: BTreeSet::new(),
             report_only: false,

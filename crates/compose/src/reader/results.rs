@@ -1,5 +1,5 @@
-//! Results of a load besides the project specification: images to build, and contents of secrets,
-//! configs and bundles.
+//! Results of a load besides the project specification: images to build, and contents of secrets and
+//! configs.
 
 use model::ContentKey;
 use std::collections::BTreeMap;
@@ -76,7 +76,7 @@ impl fmt::Debug for BuildSecret {
     }
 }
 
-/// Contents of secrets, configs and bundles that come from files or variables of the deployer. The `Debug` output
+/// Contents of secrets and configs that come from files or variables of the deployer. The `Debug` output
 /// shows only their names.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Contents(pub BTreeMap<ContentKey, Vec<u8>>);

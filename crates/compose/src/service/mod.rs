@@ -106,6 +106,7 @@ pub(crate) fn read_service(
         referenced_services: Vec::new(),
         depends_on,
         shares_with: std::mem::take(&mut r.shared_parts),
+        host_folders: Vec::new(),
         one_time_job: None,
         schedule: None,
         proxy_protocol_ports: [].into(),

@@ -1,17 +1,14 @@
 //! Bind mounts whose source is relative to the project folder or to the deployer's home.
 //!
 //! Such a path exists on one machine only. If a single node can run the service, it is a path of that node.
-//! Otherwise, files and folders of the project are shipped to the nodes (`crate::project::bundles`).
+//! Otherwise, or if it has a volume from an earlier deployment, it is shipped to the nodes (`crate::project::bundles`).
 
 use crate::diagnostics::{Location, sanitize};
 use crate::reader::{Reader, host_path, single_line_text};
 use crate::service::mounts::MountContext;
 
-/// What to write instead of a path that exists on one machine only.
-pub(crate) const ALTERNATIVES: &str = "use a named volume, an absolute path that exists on every node, or pin the service with a placement constraint on node.hostname";
-
-/// Returns the absolute path on the node, if the service may mount it. A path that is shipped from the project
-/// folder is returned in the form `./conf`.
+/// Returns the absolute path on the node, if the service may mount it. A path that is shipped is returned in the form
+/// `./conf`, `../conf` or `~/conf`.
 pub(crate) fn resolve_path(
     r: &mut Reader<'_>,
     source: &str,
@@ -20,57 +17,58 @@ pub(crate) fn resolve_path(
     context: &MountContext<'_>,
 ) -> Option<String> {
     let name = sanitize(source);
-    let is_in_home = source.starts_with('~');
-    let Some(deployer) = &r.options.deployer else {
-        if is_in_home {
-            let message =
-                format!("`{name}` is a relative path; a canonical document needs absolute paths");
-            r.log.error(at, message);
-            return None;
-        }
-        return keep_relative(r, source, target, at);
-    };
-    let start = match source.strip_prefix('~') {
-        Some(rest) if rest.is_empty() || rest.starts_with('/') => {
-            deployer.variables.get("HOME").map(|home| format!("{home}{rest}"))
-        }
-        _ => Some(format!("{}/{source}", deployer.files.folder)),
+    let in_home = source.strip_prefix('~').filter(|rest| rest.is_empty() || rest.starts_with('/'));
+    let relative = normal_form(source, in_home);
+    let Some(deployer) = &r.options.deployer else { return keep_relative(r, relative, target, at) };
+    let start = match in_home {
+        Some(rest) => deployer.variables.get("HOME").map(|home| format!("{home}{rest}")),
+        None => Some(format!("{}/{source}", deployer.files.folder)),
     };
     let Some(start) = start.filter(|s| s.starts_with('/')) else {
         r.log.error(at, format!("cannot resolve `{name}`: HOME is not set to an absolute path"));
         return None;
     };
-    if !context.pinned && r.options.eligible_nodes.is_none_or(|nodes| nodes > 1) {
-        if !is_in_home {
-            return keep_relative(r, source, target, at);
+    let mut deployed = deployer.deployed_folders.get(&r.project).into_iter().flatten();
+    let has_volume = deployed.any(|(folder, _)| contains(folder, &relative));
+    if has_volume || !context.pinned && r.options.eligible_nodes.is_none_or(|nodes| nodes > 1) {
+        if !contains(".", &relative) && !deployer.files.allow_outside && !r.service_disabled {
+            let help = "move it into the folder, or ship it with `--allow-host`";
+            r.log.error_with_help(at, format!("`{name}` is outside of the project folder"), help);
+            return None;
         }
-        let nodes =
-            r.options.eligible_nodes.map_or("several".to_owned(), |nodes| nodes.to_string());
-        let message =
-            format!("`{name}` is a path on this machine, but {nodes} nodes could run the service");
-        r.refuse_value(at, "volumes", &message, ALTERNATIVES);
-        return None;
+        return keep_relative(r, relative, target, at);
     }
-    checked(r, host_path::normalize(&start), at)
+    let path = checked(r, host_path::normalize(&start), at)?;
+    if !r.service_disabled {
+        r.log.note(at, format!("`{name}` is a path of the only node that can run the service"));
+    }
+    Some(path)
 }
 
-/// Whether a source has the form of a path in the project folder.
+/// Whether a source has the form of a path that is shipped.
 pub(crate) fn is_relative(source: &str) -> bool {
-    source.starts_with('.')
+    source.starts_with(['.', '~'])
 }
 
-/// Records the location of a mount whose source is shipped, and returns the source in its normal form.
-fn keep_relative(r: &mut Reader<'_>, source: &str, target: &str, at: Location) -> Option<String> {
-    let path = match &r.options.deployer {
-        Some(deployer) if !r.service_disabled => deployer.files.resolve(source, at, &mut r.log)?,
-        _ => host_path::normalize_relative(source).unwrap_or_else(|| source.to_owned()),
-    };
-    let path = path.trim_end_matches('/');
-    let path = match path {
-        "" => ".".to_owned(),
-        outside if outside == ".." || outside.starts_with("../") => outside.to_owned(),
-        inside => format!("./{inside}"),
-    };
+/// Returns whether `outer` equals `inner` or is a folder that contains it. Both are in their normal form.
+pub(crate) fn contains(outer: &str, inner: &str) -> bool {
+    let below = |rest: &str| rest.starts_with('/') && rest.split('/').all(|part| part != "..");
+    inner.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || below(rest))
+}
+
+/// Returns the one spelling by which a shipped path is known. `in_home` is its part after `~`.
+fn normal_form(source: &str, in_home: Option<&str>) -> String {
+    let path = host_path::normalize_outward(in_home.unwrap_or(source));
+    let start = if in_home.is_some() { "~" } else { "." };
+    match path.split('/').next() {
+        Some("") => start.to_owned(),
+        Some("..") if in_home.is_none() => path,
+        _ => format!("{start}/{path}"),
+    }
+}
+
+/// Records the location of a mount whose source is shipped.
+fn keep_relative(r: &mut Reader<'_>, path: String, target: &str, at: Location) -> Option<String> {
     r.relative_mounts.insert((r.current_service.service.clone(), target.to_owned()), at);
     checked(r, path, at)
 }
@@ -83,4 +81,40 @@ fn checked(r: &mut Reader<'_>, path: String, at: Location) -> Option<String> {
         return None;
     }
     Some(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shipped_paths_have_one_spelling() {
+        for (source, expected) in [
+            ("./", "."),
+            ("./a/../b//c/", "./b/c"),
+            (".env", "./.env"),
+            ("./../x", "../x"),
+            ("./a/../../..", "../.."),
+            ("~/", "~"),
+            ("~/a/./b", "~/a/b"),
+        ] {
+            assert_eq!(normal_form(source, source.strip_prefix('~')), expected, "{source}");
+        }
+    }
+
+    #[test]
+    fn folders_contain_what_is_below_them() {
+        for (outer, inner, expected) in [
+            ("./a", "./a", true),
+            (".", "./a", true),
+            ("./a", "./a/b", true),
+            ("./a/b", "./a", false),
+            ("./a", "./ab", false),
+            (".", "../a", false),
+            ("..", "../../a", false),
+            ("~", "~/../a", false),
+        ] {
+            assert_eq!(contains(outer, inner), expected, "{outer} {inner}");
+        }
+    }
 }

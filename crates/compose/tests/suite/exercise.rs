@@ -1,6 +1,6 @@
 //! Loads arbitrary text. Shared by the property tests, the damaged cases and the fuzz target.
 
-use compose::{Input, PackedFiles, SourceFile, load, parse_canonical, render};
+use compose::{Input, MountedSource, SourceFile, load, parse_canonical, render};
 use std::collections::BTreeSet;
 
 #[expect(clippy::unnecessary_wraps, reason = "it must have the type `ReadFile`")]
@@ -18,7 +18,8 @@ pub(crate) fn input(text: &str) -> Input<'static> {
         environment: [("A".to_owned(), "one".to_owned())].into(),
         dotenv: vec![SourceFile { name: ".env".to_owned(), bytes: text.as_bytes().to_vec() }],
         read_file: &no_files,
-        pack_files: &|_| Ok(PackedFiles::default()),
+        examine_source: &|_| Ok(MountedSource::Missing),
+        deployed_folders: compose::DeployedFolders::new(),
         ignore: BTreeSet::new(),
         allow_host: false,
         grants: std::collections::BTreeMap::new(),

@@ -2,7 +2,7 @@
 //! and references between services.
 
 use compose::{
-    Diagnostics, Input, Loaded, PackedFiles, SourceFile, canonical, load, parse_canonical,
+    Diagnostics, Input, Loaded, MountedSource, SourceFile, canonical, load, parse_canonical,
 };
 use model::{Share, SharedResource};
 use std::collections::{BTreeMap, BTreeSet};
@@ -254,21 +254,19 @@ fn relative_bind_mounts_are_paths_of_a_single_possible_node() {
 
 #[test]
 fn files_of_the_project_are_shipped() {
-    let pack = |path: &str| match path {
-        "conf/a" | "conf" | "." => {
-            Ok(PackedFiles { archive: path.as_bytes().to_vec(), exists: true })
-        }
-        "none" => Ok(PackedFiles::default()),
-        _ => Err("it has 200.0 MiB".to_owned()),
+    let examine = |path: &str| match path {
+        "conf/a" | "conf" | "." => Ok(MountedSource::Files { ignored: 0 }),
+        "none" => Ok(MountedSource::Missing),
+        _ => Ok(MountedSource::Unshippable("it has 200.0 MiB".to_owned())),
     };
     let load = |mounts: &str| {
         let text = format!(
             "services:\n  web: {{image: nginx, volumes: [{mounts}]}}\n  job: {{image: nginx, volumes: [./conf/a:/b:ro]}}"
         );
-        load(Input { pack_files: &pack, ..input(&text) })
+        load(Input { examine_source: &examine, ..input(&text) })
     };
     let loaded = load("./conf/../conf/a:/a:ro, ./conf/:/c:ro").unwrap_or_else(|e| panic!("{e}"));
-    let bundles: Vec<_> = loaded.contents.0.keys().map(ToString::to_string).collect();
+    let bundles: Vec<_> = loaded.spec.contents.keys().map(ToString::to_string).collect();
     assert_eq!(bundles.len(), 2, "each once: {bundles:?}");
     assert!(bundles.contains(&"bundle folder.conf".to_owned()), "{bundles:?}");
     let web = &loaded.spec.services[&"web".parse().expect("a service name")];
@@ -287,11 +285,52 @@ fn files_of_the_project_are_shipped() {
         assert!(refused.contains(part), "{mounts}: {refused}");
     }
     let written = "services:\n  a: {image: a, volumes: [./conf:/c:ro]}\n  b: {image: b, volumes: [.:/src], deploy: {placement: {constraints: [node.hostname == a]}}}";
-    let refused = refusal(compose::load(Input { pack_files: &pack, ..input(written) }));
+    let refused = refusal(compose::load(Input { examine_source: &examine, ..input(written) }));
     assert!(
         refused.contains("service `b` is bound to a node and writes to `./conf` there"),
         "{refused}"
     );
+}
+
+#[test]
+fn every_relative_mount_gets_one_note() {
+    let examine = |path: &str| {
+        Ok(match path {
+            "data" => MountedSource::Data("it contains PG_VERSION".to_owned()),
+            "logs" => MountedSource::Empty,
+            "~/media" => MountedSource::Unshippable("it has 200.0 MiB".to_owned()),
+            _ => MountedSource::Files { ignored: 2 },
+        })
+    };
+    let known = [("./old".to_owned(), Some("host2".to_owned()))].into();
+    let deployed_folders: compose::DeployedFolders = [("shop".to_owned(), known)].into();
+    for (mount, nodes, expected) in [
+        (
+            "./conf:/c",
+            3,
+            "`./conf` is copied to every node that needs it (.clusterignore leaves out 2)",
+        ),
+        ("./../conf:/c:ro", 3, "`../conf` is shipped with the deployment"),
+        ("./data:/c", 3, "`./data` holds data (it contains PG_VERSION): it stays in place"),
+        ("./logs:/c", 3, "`./logs` is empty: it becomes an empty volume"),
+        ("~/media:/c:ro", 3, "`~/media` stays in place if this machine is a node"),
+        ("./conf:/c", 1, "`./conf` is a path of the only node"),
+        ("./old:/c", 1, "`./old` keeps its data on host2"),
+    ] {
+        let text = format!("name: shop\nservices: {{a: {{image: a, volumes: [\"{mount}\"]}}}}");
+        let loaded = load(Input {
+            examine_source: &examine,
+            deployed_folders: deployed_folders.clone(),
+            environment: [("HOME".to_owned(), "/home/dev".to_owned())].into(),
+            eligible_nodes: Some(nodes),
+            allow_host: true,
+            ..input(&text)
+        });
+        let loaded = loaded.unwrap_or_else(|e| panic!("{e}"));
+        let notes: Vec<_> = loaded.warnings.iter().map(|note| &note.message).collect();
+        assert!(notes.len() == 1 && notes[0].starts_with(expected), "{mount}: {notes:?}");
+        assert_eq!(parse_canonical(&loaded.spec.source, false), Ok(loaded.spec));
+    }
 }
 
 #[test]
@@ -314,9 +353,8 @@ services:
     assert_eq!(mounted("b"), ["folder.data/ true", "folder.data/logs false"]);
     let volumes: Vec<_> = loaded.spec.volumes.keys().map(ToString::to_string).collect();
     assert_eq!(volumes, ["folder.data"]);
-    let shipped: Vec<_> = loaded.contents.0.keys().map(ToString::to_string).collect();
+    let shipped: Vec<_> = loaded.spec.contents.keys().map(ToString::to_string).collect();
     assert_eq!(shipped, ["bundle folder.conf", "bundle folder.data"]);
-    assert_eq!(loaded.paths_to_copy(), ["/srv/My-Shop.2/data".to_owned()].into());
     assert_eq!(parse_canonical(&loaded.spec.source, true), Ok(loaded.spec));
     let taken = format!("{text}volumes: {{folder.data: }}");
     let refused = refusal(compose::load(Input { allow_host: true, ..input(&taken) }));

@@ -106,7 +106,9 @@ fn host_config(config: &ContainerConfig, host_search: &[String]) -> HostConfig {
         pid_mode: shared_container(config, SharedResource::Pid),
         volumes_from: Some(volumes_from(config)),
         mounts: Some(mounts(config)),
-        binds: Some(config.mounts.iter().filter_map(labelled_bind).collect()),
+        binds: Some(
+            config.mounts.iter().filter_map(|m| short_bind(m, &config.folders_to_create)).collect(),
+        ),
         tmpfs: Some(config.mounts.iter().filter_map(tmpfs).collect()),
         port_bindings: own_network.then(|| port_bindings(&config.ports)),
         // The cluster restarts containers, not the engine.
@@ -134,11 +136,8 @@ fn host_config(config: &ContainerConfig, host_search: &[String]) -> HostConfig {
 }
 
 fn mounts(config: &ContainerConfig) -> Vec<Mount> {
-    let plain = config
-        .mounts
-        .iter()
-        .filter(|m| tmpfs(m).is_none() && labelled_bind(m).is_none())
-        .map(mount);
+    let is_short = |m: &ContainerMount| short_bind(m, &config.folders_to_create).is_some();
+    let plain = config.mounts.iter().filter(|m| tmpfs(m).is_none() && !is_short(m)).map(mount);
     plain.chain(config.files.iter().map(file_mount)).collect()
 }
 
@@ -208,16 +207,17 @@ fn bind_options(options: &MountOptions) -> Option<MountBindOptions> {
     })
 }
 
-/// Returns a bind mount with an `SELinux` label, which the engine accepts in this form only. The form cannot express
-/// paths with `:` or the exclusion of mounts below the path.
-fn labelled_bind(mount: &ContainerMount) -> Option<String> {
+/// Returns a bind mount that has an `SELinux` label or whose source the engine must create. Engines do both for this
+/// form only. The form cannot express paths with `:` or the exclusion of mounts below the path.
+fn short_bind(mount: &ContainerMount, to_create: &[String]) -> Option<String> {
     let ContainerMountSource::Bind { path } = &mount.source else { return None };
-    let label = mount.options.selinux?.as_option();
+    let label = mount.options.selinux.map(model::SelinuxLabel::as_option);
     let access = if mount.read_only { "ro" } else { "rw" };
     let options: Vec<&str> =
-        [access, label].into_iter().chain(mount.options.propagation.as_deref()).collect();
+        [access].into_iter().chain(label).chain(mount.options.propagation.as_deref()).collect();
     let fits = !mount.options.not_recursive && !path.contains(':') && !mount.target.contains(':');
-    fits.then(|| format!("{path}:{}:{}", mount.target, options.join(",")))
+    let is_needed = label.is_some() || to_create.contains(path);
+    (fits && is_needed).then(|| format!("{path}:{}:{}", mount.target, options.join(",")))
 }
 
 /// Returns the path and the options of a tmpfs mount with options, which older engines accept in this form
@@ -305,7 +305,7 @@ mod tests {
     fn bind_mounts_with_an_selinux_label_use_the_binds_field() {
         let bind = |selinux| {
             let options = MountOptions { selinux, ..MountOptions::default() };
-            labelled_bind(&mount_of(ContainerMountSource::Bind { path: "/srv".into() }, options))
+            short_bind(&mount_of(ContainerMountSource::Bind { path: "/srv".into() }, options), &[])
         };
         assert_eq!(bind(None), None);
         assert_eq!(bind(Some(model::SelinuxLabel::Private)).as_deref(), Some("/srv:/t:rw,Z"));
@@ -338,6 +338,7 @@ mod tests {
             referenced_services: Vec::new(),
             depends_on: Vec::new(),
             shares_with: Vec::new(),
+            host_folders: Vec::new(),
             one_time_job: None,
             schedule: None,
             networking: model::Networking::default(),
@@ -363,6 +364,7 @@ mod tests {
             shared_containers: vec![ContainerShare { part, container: ContainerId("abc".into()) }],
             network,
             mounts: Vec::new(),
+            folders_to_create: Vec::new(),
             files: vec![ContentFile {
                 path: "/run/clusterd/secrets/1-0/0".into(),
                 content: model::ContentId { kind: model::ContentKind::Secret, version: "v".into() },

@@ -3,8 +3,8 @@
 
 use super::Now;
 use crate::limits::{
-    MAX_BUNDLE_BYTES, MAX_CLUSTER_CONTENT_BYTES, MAX_CONTENT_BYTES, MAX_EXTERNAL_CONTENTS,
-    MAX_PROJECT_CONTENT_BYTES,
+    MAX_BUNDLE_BYTES, MAX_CLUSTER_BUNDLE_BYTES, MAX_CLUSTER_CONTENT_BYTES, MAX_CONTENT_BYTES,
+    MAX_EXTERNAL_CONTENTS, MAX_PROJECT_CONTENT_BYTES,
 };
 use crate::{
     Content, ContentId, ContentKey, ContentKind, ContentRef, ContentRefusal, CreateContent, Deploy,
@@ -25,7 +25,7 @@ impl State {
                 self.check_content(deploy, reference, service).map_err(Refusal::Content)?;
             }
         }
-        let sizes = || deploy.contents.values().map(|c| c.size);
+        let sizes = || deploy.contents.values().filter(|c| !c.is_outside_log()).map(|c| c.size);
         if let Some((id, _)) = deploy.contents.iter().find(|(id, c)| too_large(id.kind, c)) {
             return Err(large(id.kind.to_string(), max_bytes(id.kind)));
         }
@@ -58,12 +58,18 @@ impl State {
         &self,
         contents: &BTreeMap<ContentId, Content>,
     ) -> Result<(), Refusal> {
-        let new = contents.iter().filter(|(id, _)| !self.contents.contains_key(*id));
-        let new: u64 = new.map(|(_, c)| c.size).sum();
-        let held: u64 = self.contents.values().map(|c| c.size).sum();
-        if new > 0 && held + new > MAX_CLUSTER_CONTENT_BYTES as u64 {
-            let what = "total of all secrets, configs and shipped files in the cluster";
-            return Err(large(what.to_owned(), MAX_CLUSTER_CONTENT_BYTES));
+        let in_log = "total of all secrets, configs and shipped files in the cluster";
+        for (is_outside_log, what, limit) in [
+            (false, in_log, MAX_CLUSTER_CONTENT_BYTES),
+            (true, "total of all shipped folders in the cluster", MAX_CLUSTER_BUNDLE_BYTES),
+        ] {
+            let size = |c: &Content| if c.is_outside_log() == is_outside_log { c.size } else { 0 };
+            let new = contents.iter().filter(|(id, _)| !self.contents.contains_key(*id));
+            let new: u64 = new.map(|(_, c)| size(c)).sum();
+            let held: u64 = self.contents.values().map(size).sum();
+            if new > 0 && held + new > limit as u64 {
+                return Err(large(what.to_owned(), limit));
+            }
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ mod autoscaling;
 mod certificates;
 mod contents;
 mod dependencies;
+mod folders;
 mod networks;
 mod nodes;
 mod one_offs;
@@ -70,6 +71,7 @@ impl State {
             Command::Join(c) => self.join(now, c),
             Command::UpdateNodeInfo(c) => self.update_node_info(now, c),
             Command::Report(c) => self.report(now, c),
+            Command::ReportCopies(c) => Ok(self.report_copies(now, c)),
             Command::SetReadiness(c) => Ok(self.set_readiness(now, c)),
             Command::Plan(c) => Ok(self.apply_plan(now, c)),
             Command::Autoscale(c) => Ok(self.autoscale(now, c)),

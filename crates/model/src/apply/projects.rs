@@ -82,6 +82,7 @@ impl State {
         }
         self.update_schedules(now, &project);
         self.projects.insert(name.clone(), project);
+        self.record_folders(now, &deploy.spec);
         self.store_contents(&deploy.contents);
         self.remove_unused_contents();
         Ok(Outcome::Accepted { generation, scaled, changed })
@@ -187,7 +188,7 @@ impl State {
                     limit: MAX_REPLICAS_PER_SERVICE.into(),
                 });
             }
-            let writes = service.spec().writable_volumes().next();
+            let writes = self.written_data(service);
             let several_requested =
                 service.spec().mode.requested_replicas().is_some_and(|count| count > 1)
                     || service.spec().autoscale.is_some_and(|policy| policy.max > 1);
@@ -216,6 +217,15 @@ impl State {
         let generation = project.generation;
         self.projects.insert(scale.project.clone(), project);
         Ok(Outcome::Accepted { generation, scaled, changed: Vec::new() })
+    }
+
+    /// Returns a volume to which the service writes. Shipped files count only once a container has changed them.
+    fn written_data<'a>(&self, service: &'a Service) -> Option<&'a VolumeName> {
+        let spec = service.spec();
+        spec.writable_volumes().find(|name| {
+            let is_changed = |volume: &Volume| volume.changed_copies().next().is_some();
+            !spec.has_shipped_copy(name) || self.volume_of(service, name).is_some_and(is_changed)
+        })
     }
 
     /// The requested replica counts, extended to services that share containers and must have the same count.
@@ -289,6 +299,7 @@ impl State {
                 may_hold_data: true,
                 pending_deletion: true,
                 other_nodes: copies,
+                folder: None,
             };
             self.volumes.insert(key, volume);
         }

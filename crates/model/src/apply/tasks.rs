@@ -115,6 +115,7 @@ impl State {
         *position += 1;
         let id = task.id;
         self.insert_task(task);
+        self.record_copies(*service, *node);
         let (replica, node) = self.replica_and_node(id);
         let cause = self.describe_cause(cause);
         self.record_event(now, Event::TaskPlaced { task: id, replica, node, cause });
@@ -187,6 +188,7 @@ impl State {
             may_hold_data: false,
             pending_deletion: false,
             other_nodes: OrdSet::new(),
+            folder: self.new_folder(key),
         };
         self.volumes.insert(key.clone(), volume);
         let node = self.nodes[&node].name.clone();
@@ -329,6 +331,7 @@ impl State {
             }
             Cause::NodeDrained(n) => about(n, "is being drained"),
             Cause::ConstraintNotMet(n) => about(n, "no longer satisfies the constraints"),
+            Cause::FilesChangedOn(n) => about(n, "has the changed files"),
             other => other.to_string(),
         }
     }

@@ -81,6 +81,7 @@ impl State {
             may_hold_data: false,
             pending_deletion: false,
             other_nodes: OrdSet::new(),
+            folder: self.new_folder(key),
         })
     }
 

@@ -52,6 +52,8 @@ pub enum Command {
     UpdateNodeInfo(UpdateNodeInfo),
     /// A node reports the status of its tasks.
     Report(Report),
+    /// A node reports whether containers have changed its working copies.
+    ReportCopies(crate::CopyReport),
     /// The leader's failure detector changes the readiness of nodes.
     #[serde(rename = "Judge")]
     SetReadiness(Vec<ReadinessUpdate>),
@@ -466,6 +468,8 @@ pub enum Cause {
     /// The node no longer satisfies the service's constraints.
     #[serde(rename = "Constraint")]
     ConstraintNotMet(NodeId),
+    /// A container has changed files of the service on this other node.
+    FilesChangedOn(NodeId),
     /// A roll-out replaces an older generation.
     Update {
         /// The new generation.
@@ -496,6 +500,7 @@ impl fmt::Display for Cause {
             }
             Self::NodeDrained(n) => write!(f, "node {n} is being drained"),
             Self::ConstraintNotMet(n) => write!(f, "node {n} no longer satisfies the constraints"),
+            Self::FilesChangedOn(n) => write!(f, "node {n} has the changed files"),
             Self::Update { generation } => write!(f, "update to generation {generation}"),
             Self::DependencyUpdated(service) => {
                 write!(f, "dependency {service} was updated")

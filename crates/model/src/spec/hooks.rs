@@ -94,6 +94,7 @@ impl ServiceSpec {
             depends_on,
             networking: self.networking.without_names(),
             one_time_job: Some(once),
+            host_folders: self.host_folders.clone(),
             ..Self::default()
         }
     }

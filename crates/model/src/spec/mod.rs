@@ -107,6 +107,9 @@ pub struct ServiceSpec {
     /// replica `k`, starts after it, and is replaced together with it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shares_with: Vec<Share>,
+    /// Sources of its bind mounts that exist on one node only. Set by the manager that proposes the deployment.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub host_folders: Vec<crate::HostFolder>,
     /// Set if this is a one-time job or one-off container that belongs to another service. The Compose file
     /// does not list it as a service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -187,18 +190,25 @@ impl ServiceSpec {
     pub fn writable_volumes(&self) -> impl Iterator<Item = &VolumeName> {
         let mounts = self.container.mounts.iter().filter(|m| !m.read_only);
         let copies = self.working_copies().filter(|copy| !copy.read_only);
-        mounts.filter_map(named_volume).chain(copies.map(|copy| &copy.volume))
+        let folders = self.host_folders.iter().filter(|f| !f.read_only).map(|f| &f.volume);
+        mounts.filter_map(named_volume).chain(copies.map(|copy| &copy.volume)).chain(folders)
     }
 
-    /// All named volumes that it mounts, and all files of the project that a service can write to.
+    /// All named volumes and host folders that it mounts, and all files of the project that a service can write to.
     pub fn volumes(&self) -> impl Iterator<Item = &VolumeName> {
         let copies = self.working_copies().map(|copy| &copy.volume);
-        self.container.mounts.iter().filter_map(named_volume).chain(copies)
+        let folders = self.host_folders.iter().map(|folder| &folder.volume);
+        self.container.mounts.iter().filter_map(named_volume).chain(copies).chain(folders)
     }
 
     /// The files of the project that it mounts and that a service can write to.
-    fn working_copies(&self) -> impl Iterator<Item = &WorkingCopy> {
+    pub fn working_copies(&self) -> impl Iterator<Item = &WorkingCopy> {
         self.container.files.iter().filter_map(ContentMount::working_copy)
+    }
+
+    /// Whether it mounts the volume as a working copy of shipped files, which may become portable.
+    pub fn has_shipped_copy(&self, volume: &VolumeName) -> bool {
+        self.working_copies().any(|copy| copy.volume == *volume && !copy.is_data)
     }
 
     /// Whether it mounts a named volume writable.

@@ -127,6 +127,19 @@ pub struct WorkingCopy {
     /// This service can only read it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub read_only: bool,
+    /// The folder was missing, empty or held data when it was deployed, so it is never portable. Set by the manager
+    /// that proposes the deployment.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_data: bool,
+}
+
+impl BundleMount {
+    /// Path of the packed file or folder. It contains `path`, or equals it.
+    pub fn source(&self) -> &str {
+        let subpath = self.working_copy.as_ref().map_or("", |copy| &copy.subpath);
+        let source = self.path.strip_suffix(subpath).unwrap_or(&self.path);
+        source.strip_suffix('/').unwrap_or(source)
+    }
 }
 
 impl ContentMount {
@@ -220,10 +233,23 @@ impl crate::ServiceSpec {
 /// Content of one version. The `Debug` form shows only its length.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Content {
-    /// The content; for a secret, encrypted with the cluster key.
+    /// The content; for a secret or bundle, encrypted with the cluster key. Empty for a large bundle, which the
+    /// managers store outside of the log.
     pub bytes: Bytes,
     /// Length of the unencrypted content, in bytes.
     pub size: u64,
+}
+
+impl Content {
+    /// The entry for a bundle of this size that the managers store outside of the log.
+    pub fn outside_log(size: u64) -> Self {
+        Self { bytes: Bytes(Arc::default()), size }
+    }
+
+    /// Whether the managers store its bytes outside of the log.
+    pub fn is_outside_log(&self) -> bool {
+        self.bytes.0.is_empty() && self.size > 0
+    }
 }
 
 impl fmt::Debug for Content {
@@ -347,6 +373,12 @@ impl State {
         });
         let issued = || self.certificates.content(id).filter(|_| self.nodes.contains_key(&node));
         self.contents.get(id).filter(|_| uses || certifies()).or_else(issued)
+    }
+
+    /// Versions of the bundles that the managers store outside of the log.
+    pub fn large_bundles(&self) -> impl Iterator<Item = &str> {
+        let large = self.contents.iter().filter(|(_, content)| content.is_outside_log());
+        large.map(|(id, _)| id.version.as_str())
     }
 
     /// Full names of the services that use an external secret or config, including those that are being

@@ -5,6 +5,7 @@
 
 mod certificates;
 mod content;
+mod folder;
 mod job_run;
 mod node;
 mod rebalancing;
@@ -15,6 +16,7 @@ mod volume_origin;
 
 pub use certificates::*;
 pub use content::*;
+pub use folder::*;
 pub use job_run::*;
 pub use node::*;
 pub use rebalancing::*;

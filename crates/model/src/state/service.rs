@@ -200,10 +200,13 @@ pub struct Volume {
     #[serde(rename = "condemned")]
     pub pending_deletion: bool,
     /// Other nodes that may hold a volume of this name and must delete it too: each node that ran a global
-    /// service has its own.
+    /// service or got a working copy has its own.
     #[serde(default, skip_serializing_if = "OrdSet::is_empty")]
     #[serde(rename = "copies")]
     pub other_nodes: OrdSet<NodeId>,
+    /// Set if it is a file or folder that the Compose file names by a path.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub folder: Option<crate::Folder>,
 }
 
 impl Volume {
@@ -216,17 +219,20 @@ impl Volume {
     #[must_use]
     pub fn without_node(&self, node: NodeId) -> Option<Self> {
         let copies = self.other_nodes.without(&node);
+        let folder = self.folder.as_ref().map(|f| f.with_nodes(|n| (n != node).then_some(n)));
         if self.home != node {
-            return Some(Self { other_nodes: copies, ..self.clone() });
+            return Some(Self { other_nodes: copies, folder, ..self.clone() });
         }
-        let home = *copies.get_min()?;
-        Some(Self { home, other_nodes: copies.without(&home), ..self.clone() })
+        let changed = self.changed_copies().find(|changed| *changed != node);
+        let home = changed.or(copies.get_min().copied())?;
+        Some(Self { home, other_nodes: copies.without(&home), folder, ..self.clone() })
     }
 
     /// The same volume after a node's ID changed.
     pub(crate) fn reassigned(&self, old: NodeId, new: NodeId) -> Self {
         let renamed = |node: NodeId| if node == old { new } else { node };
         let copies = self.other_nodes.iter().copied().map(renamed).collect();
-        Self { home: renamed(self.home), other_nodes: copies, ..self.clone() }
+        let folder = self.folder.as_ref().map(|f| f.with_nodes(|node| Some(renamed(node))));
+        Self { home: renamed(self.home), other_nodes: copies, folder, ..self.clone() }
     }
 }

@@ -83,7 +83,7 @@ impl State {
 
     /// Volumes whose only copy of data is on a node.
     pub fn data_on(&self, node: crate::NodeId) -> impl Iterator<Item = &VolumeKey> {
-        let is_held = move |v: &&Volume| v.home == node && v.may_hold_data && !v.pending_deletion;
+        let is_held = move |v: &&Volume| v.has_data_on(node) && !v.pending_deletion;
         self.volumes.values().filter(is_held).map(|v| &v.key)
     }
 

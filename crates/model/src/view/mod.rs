@@ -47,6 +47,9 @@ pub struct NodeView {
     pub http_routes: Arc<Vec<HttpRoute>>,
     /// All nodes, including the receiver.
     pub nodes: Arc<Vec<Peer>>,
+    /// Working copies on the node that containers may still change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub watched_copies: Vec<crate::WatchedCopy>,
     /// Volumes that the node must delete as soon as no container uses them.
     #[serde(rename = "condemned")]
     pub volumes_to_delete: Vec<VolumeKey>,
@@ -208,6 +211,7 @@ impl State {
             tcp_routes: Arc::clone(&shared.tcp_routes),
             udp_routes: Arc::clone(&shared.udp_routes),
             http_routes: Arc::clone(&shared.http_routes),
+            watched_copies: self.watched_copies(node),
             nodes: Arc::clone(&shared.nodes),
             volumes_to_delete: to_delete().map(|v| v.key.clone()).collect(),
             adopted_to_delete: to_delete()
@@ -227,7 +231,7 @@ impl State {
         };
         let held = |v: &crate::VolumeName| {
             let key = VolumeKey { project: service.project.clone(), volume: v.clone() };
-            self.volumes.get(&key).is_some_and(|v| v.may_hold_data && v.home == task.node)
+            self.volumes.get(&key).is_some_and(|v| v.has_data_on(task.node))
         };
         let login = |image: &Image| {
             let registry = registry(&image.reference);

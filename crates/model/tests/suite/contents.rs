@@ -214,3 +214,20 @@ fn attack_19_debug_output_hides_secrets() {
     let content = Content { bytes: Bytes(bytes.into()), size: 7 };
     assert_eq!(format!("{content:?}"), "Content(7 bytes)");
 }
+
+#[test]
+fn bundles_outside_of_the_log_have_a_limit_of_their_own() {
+    let large = |count: usize| {
+        let Command::Deploy(mut deploy) = deploying(service(), &[]) else { unreachable!() };
+        let content = Content::outside_log(limits::MAX_BUNDLE_BYTES as u64);
+        let id = |n: usize| ContentId { kind: ContentKind::Bundle, version: n.to_string() };
+        deploy.contents = (0..count).map(|n| (id(n), content.clone())).collect();
+        Command::Deploy(deploy)
+    };
+    let fit = limits::MAX_CLUSTER_BUNDLE_BYTES / limits::MAX_BUNDLE_BYTES;
+    let mut log = Log::founded();
+    assert!(matches!(log.apply(large(fit)), Outcome::Accepted { .. }));
+    assert_eq!(log.state.large_bundles().count(), 0, "no service uses them");
+    let refusal = refused(log.apply(large(fit + 1))).to_string();
+    assert!(refusal.starts_with("total of all shipped folders in the cluster"), "{refusal}");
+}

@@ -113,6 +113,7 @@ fn files_that_containers_can_write_to_are_volumes() {
         volume: "folder.data".parse().unwrap(),
         subpath: String::new(),
         read_only,
+        is_data: false,
     };
     let mounting = |working_copy| {
         let mut spec = service();

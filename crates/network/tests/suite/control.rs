@@ -117,6 +117,7 @@ fn an_edge_view_is_derived_from_a_node_view() {
         tasks: Vec::new(),
         tcp_routes: Arc::new(routes.clone()),
         udp_routes: Arc::default(),
+        watched_copies: Vec::new(),
         http_routes: Arc::default(),
         nodes: Arc::new(vec![node]),
         volumes_to_delete: Vec::new(),

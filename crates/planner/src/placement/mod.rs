@@ -24,6 +24,7 @@ use crate::colocation;
 use crate::context::Context;
 use crate::dependencies;
 use crate::draft::{PendingPlacement, PlanDraft, consecutive_slots};
+use crate::working_copies::unconfirmed_copy;
 use crate::{Reason, Rejection};
 use model::{Change, Slot, VolumeKey};
 use ranking::NodeRanking;
@@ -106,7 +107,7 @@ impl<'r, 'a> ServicePlacement<'r, 'a> {
                 return;
             }
             self.request.select_slot(&placement);
-            match self.find_node(&placement) {
+            match self.find_node(&placement, draft) {
                 Ok(node) => self.assign(&placement, node, draft),
                 Err(reason) => {
                     draft.add_waiting(service, placement.slot, reason);
@@ -117,7 +118,11 @@ impl<'r, 'a> ServicePlacement<'r, 'a> {
     }
 
     /// Returns a node for one placement.
-    fn find_node(&mut self, placement: &PendingPlacement) -> Result<usize, Reason> {
+    fn find_node(
+        &mut self,
+        placement: &PendingPlacement,
+        draft: &mut PlanDraft,
+    ) -> Result<usize, Reason> {
         if let Some(reason) = colocation::unstarted_base(self.ctx, self.request.svc, placement.slot)
         {
             return Err(reason);
@@ -131,6 +136,11 @@ impl<'r, 'a> ServicePlacement<'r, 'a> {
         if let Some((volume, node)) =
             volume_home::home_node(self.ctx, self.capacity, self.request.svc)?
         {
+            if self.request.replicas_on(node) > 0
+                && let Some(reason) = unconfirmed_copy(self.ctx, self.request.svc, node, draft)
+            {
+                return Err(reason);
+            }
             return self.on_volume_node(volume, node);
         }
         let near = volume_home::related_homes(self.ctx, self.capacity, self.request.svc);

@@ -21,6 +21,9 @@ pub(crate) fn home_node(
         if ctx.state.volumes.get(&key).is_some_and(|v| v.pending_deletion) {
             return Err(Reason::VolumeBeingDeleted { volume: key, node: name() });
         }
+        if ctx.state.volumes.get(&key).is_some_and(Volume::allows_copies) {
+            continue;
+        }
         match &home {
             None => home = Some((key, node)),
             Some((_, same)) if *same == node => {}
@@ -30,7 +33,8 @@ pub(crate) fn home_node(
             }
         }
     }
-    Ok(home)
+    let changed = svc.changed_copy.and_then(|v| Some((v.key.clone(), ctx.node_index(v.home)?)));
+    Ok(home.or(changed))
 }
 
 /// Returns the homes of volumes used together with those of this service, directly or through other services.
@@ -49,6 +53,7 @@ pub(crate) fn related_homes(
     while let Some(next) = others.iter().position(|keys| keys.iter().any(|k| joined.contains(k))) {
         joined.extend(others.swap_remove(next));
     }
+    joined.retain(|key| !ctx.state.volumes.get(key).is_some_and(Volume::is_portable));
     joined.iter().filter_map(|key| home_of(ctx, capacity, key)).collect()
 }
 
@@ -82,7 +87,8 @@ pub(crate) fn volume_being_deleted(
 
 /// Returns true if the node holds a volume that the service uses.
 pub(crate) fn has_volume_on(ctx: &Context<'_>, svc: &ServiceEntry<'_>, node: NodeId) -> bool {
-    let home = |key: &VolumeKey| ctx.state.volumes.get(key).map(|v| v.home);
+    let home =
+        |key: &VolumeKey| ctx.state.volumes.get(key).filter(|v| !v.is_portable()).map(|v| v.home);
     svc.spec.volumes().any(|volume| home(&volume_key(svc, volume)) == Some(node))
 }
 

@@ -221,8 +221,8 @@ fn replace_forced(
     let svc = &ctx.services[index];
     let mut may_stop_next = progress.moving == 0;
     for replacement in forced {
-        let stateful =
-            svc.spec.is_stateful() || svc.spec_of(replacement.current.task).is_stateful();
+        let stateful = matches!(replacement.cause, Cause::FilesChangedOn(_))
+            || crate::working_copies::tying_volume(ctx, svc, &replacement.current).is_some();
         match update_order(svc, &replacement.current) {
             UpdateOrder::StartFirst => replace_task(ctx, index, replacement, draft),
             UpdateOrder::StopFirst if stateful => {

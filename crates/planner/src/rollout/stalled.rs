@@ -91,6 +91,7 @@ fn is_stalled(
         | Reason::NotRestarted { .. }
         | Reason::RestartsExhausted { .. }
         | Reason::ConcurrencyLimit { .. }
+        | Reason::CopyUnconfirmed { .. }
         | Reason::StaleRoutes { .. }
         | Reason::PreviousTaskStopping { .. } => false,
         Reason::Dependency { service, .. } => ctx

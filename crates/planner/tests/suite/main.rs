@@ -27,3 +27,4 @@ mod test_cluster;
 mod volumes;
 mod voters;
 mod wall_clock;
+mod working_copies;

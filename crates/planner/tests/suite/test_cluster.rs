@@ -45,6 +45,7 @@ pub(crate) fn spec(replicas: u32) -> ServiceSpec {
         referenced_services: Vec::new(),
         depends_on: Vec::new(),
         shares_with: Vec::new(),
+        host_folders: Vec::new(),
         one_time_job: None,
         schedule: None,
         networking: model::Networking::default(),

@@ -52,7 +52,10 @@ fn of_record(state: &State, inventory: &Inventory, volume: &Volume) -> v1::Volum
     } else {
         VolumeState::LeftBehind
     });
-    summary.holds_data = volume.may_hold_data;
+    summary.holds_data = volume.has_data_on(volume.home);
+    if let Some(path) = volume.folder.as_ref().and_then(|folder| folder.host_path.as_ref()) {
+        summary.path.clone_from(path);
+    }
     summary.running = state.tasks_mounting(volume).filter(|task| task.is_active()).count() as u32;
     if let Some(name) = volume.adopted_name() {
         name.clone_into(&mut summary.engine_name);

@@ -51,7 +51,9 @@ impl Inventory {
 
     /// Whether the home answered, and lacks a volume that held data.
     fn is_missing(&self, state: &State, volume: &Volume) -> bool {
-        let is_expected = volume.may_hold_data && !volume.pending_deletion;
+        // Nodes do not list folders that are used in place.
+        let is_listed = volume.folder.as_ref().is_none_or(|folder| folder.host_path.is_none());
+        let is_expected = is_listed && volume.has_data_on(volume.home) && !volume.pending_deletion;
         is_expected
             && self.0.contains_key(&volume.home)
             && self.current_copy(state, volume).is_none()
