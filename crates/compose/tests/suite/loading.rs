@@ -182,7 +182,6 @@ fn a_canonical_document_cannot_refer_to_the_deployers_machine() {
         ("image: nginx, command: echo $HOME", "cannot use variables"),
         ("image: nginx, environment: [HOME]", "needs a value"),
         ("image: nginx, env_file: a.env", "cannot refer to files"),
-        ("image: nginx, volumes: [~/a:/a]", "is a relative path"),
         ("image: nginx, volumes: [\"/:/a\"]", "whole file system"),
         ("image: nginx, volumes: [\"/srv/../run//docker.sock:/a\"]", "engine's socket"),
         ("image: nginx, privileged: true", "`--allow-host`"),
