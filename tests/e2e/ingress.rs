@@ -64,6 +64,45 @@ fn query_udp(socket: &UdpSocket) -> TestResult<String> {
     Ok(String::from_utf8_lossy(&buffer[..length]).into_owned())
 }
 
+const CHOSEN_PORTS: &str = "name: chosen
+services:
+  it: {image: 'e2e/web:1', stop_grace_period: 1s, ports: ['80'], volumes: ['/tmp:/host:ro,z']}
+  one:
+    image: e2e/web:1
+    stop_grace_period: 1s
+    ports: [{target: 80, published: 8097, mode: host}]
+    deploy: {placement: {constraints: [node.hostname == host1]}}
+  two:
+    extends: one
+    deploy: {placement: {constraints: !override [node.hostname == host2]}}
+";
+
+/// `ps` shows the port that the cluster chose, and a second deployment keeps it. Services on different hosts publish
+/// the same host port.
+pub(crate) fn the_cluster_chooses_a_port_and_keeps_it(cluster: &Cluster) -> TestResult {
+    let deploy_and_get_port = |text: &str| -> TestResult<u16> {
+        cluster.deploy_text(1, text, &["--detach"])?.ok()?;
+        eventually("ps to show the port", || {
+            let listed = cluster.clusterctl_ok(1, &["-p", "chosen", "ps"])?.stdout;
+            let mut ports = listed
+                .split_whitespace()
+                .filter_map(|word| word.strip_suffix("->80/tcp")?.parse().ok());
+            let chosen = ports.find(|port| model::limits::ASSIGNED_PORTS.contains(port));
+            chosen.ok_or_else(|| listed.clone().into())
+        })
+    };
+    let port = deploy_and_get_port(CHOSEN_PORTS)?;
+    for (host, port) in [(3, port), (1, 8097), (2, 8097)] {
+        eventually(&format!("port {port} of host{host} to answer"), || {
+            cluster.http_get(host, port, "/")
+        })?;
+    }
+    let with_earlier_service = format!("{CHOSEN_PORTS}  a: {{extends: it, scale: 0}}\n");
+    assert_eq!(deploy_and_get_port(&with_earlier_service)?, port);
+    cluster.undeploy(1, "chosen")?;
+    Ok(())
+}
+
 const SECURE: &str = "name: secure
 services:
   it:

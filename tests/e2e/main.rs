@@ -193,6 +193,10 @@ fn feature_tests(shared: &SharedCluster) -> Vec<Trial> {
             ingress::published_udp_ports_reach_their_service,
         ),
         shared.test(
+            "the_cluster_chooses_a_port_and_keeps_it",
+            ingress::the_cluster_chooses_a_port_and_keeps_it,
+        ),
+        shared.test(
             "tls_certificates_are_read_from_secrets",
             ingress::tls_certificates_are_read_from_secrets,
         ),

@@ -78,6 +78,20 @@ fn only_images_that_the_cluster_lacks_are_built() {
 }
 
 #[test]
+fn a_link_to_the_folder_of_a_running_project_does_not_start_a_second_one() {
+    let fake = FakeDaemon::new();
+    let sandbox = sandbox(&fake);
+    std::fs::create_dir(sandbox.path("shop")).unwrap();
+    sandbox.write("shop/compose.yml", &FILE.replace("name: shop\n", ""));
+    std::os::unix::fs::symlink("shop", sandbox.path("current")).unwrap();
+    let refused = sandbox.run("deploy --detach -f current/compose.yml");
+    assert!(refused.code == 1 && refused.stderr.contains("-p shop"), "{refused:?}");
+    assert!(fake.script(|s| s.deploys.is_empty()), "nothing is sent");
+    let ran = sandbox.run("-p shop deploy --detach -f current/compose.yml");
+    assert_eq!(ran.code, 0, "{ran:?}");
+}
+
+#[test]
 fn a_deployment_waits_until_everything_runs() {
     let fake = FakeDaemon::new();
     let sandbox = sandbox(&fake);

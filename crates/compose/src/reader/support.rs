@@ -98,12 +98,19 @@ impl Reader<'_> {
         if self.service_disabled {
             return;
         }
-        if self.options.ignore.contains(key) {
-            self.log.warn(at, format!("`{key}` is ignored"));
-        } else {
+        if !self.is_ignored(at, key) {
             let help = format!("{remedy}, or leave the key out: `--ignore {key}`");
             self.log.error_with_help(at, format!("`{key}` is not supported: {reason}"), help);
         }
+    }
+
+    /// Whether the user leaves a key out with `--ignore`. Logs a warning if so.
+    pub(crate) fn is_ignored(&mut self, at: Location, key: &str) -> bool {
+        let is_ignored = self.options.ignore.contains(key);
+        if is_ignored {
+            self.log.warn(at, format!("`{key}` is ignored"));
+        }
+        is_ignored
     }
 
     /// Refuses a key because of its value. The user can ignore the key with `--ignore`.

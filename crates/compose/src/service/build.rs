@@ -144,11 +144,15 @@ fn read_secrets(
 
 /// Reads `ssh`, which lets the Dockerfile use the deployer's SSH keys.
 fn read_ssh(r: &mut Reader<'_>, inner: &Fields<'_>, build: &mut Build) {
-    let Some(node) = inner.get("ssh") else { return };
+    let Some(node) = inner.get("ssh").filter(|node| !r.is_ignored(node.at, "ssh")) else { return };
     for Pair { key, value, at } in r.key_value_pairs(node, "ssh") {
         if !r.options.allow_host {
             let message = "`ssh` lets the Dockerfile use the SSH keys of this machine";
-            r.log.error_with_help(at, message, "allow it with `--allow-host`");
+            r.log.error_with_help(
+                at,
+                message,
+                "allow it with `--allow-host`, or leave the key out: `--ignore ssh`",
+            );
         }
         let path =
             value.filter(|path| !path.is_empty()).and_then(|path| absolute_context(r, &path));

@@ -49,6 +49,7 @@ pub(crate) fn read_mounts(
     }
     if let Some(at) = fields.at("use_api_socket")
         && r.boolean(fields, "use_api_socket") == Some(true)
+        && !r.is_ignored(at, "use_api_socket")
     {
         let mount = parse_short(r, &format!("{ENGINE_SOCKET}:{ENGINE_SOCKET}"), at, context);
         mounts.add(r, mount, at);
@@ -74,7 +75,8 @@ struct Mounts {
 
 impl Mounts {
     fn add(&mut self, r: &mut Reader<'_>, mount: Option<Mount>, at: Location) {
-        let Some(mount) = mount else { return };
+        let Some(mut mount) = mount else { return };
+        mount.options.selinux.take_if(|_| r.is_ignored(at, "selinux"));
         let position = *self.positions.entry(mount.target.clone()).or_insert(self.list.len());
         match self.list.get_mut(position) {
             Some(earlier) => {

@@ -121,6 +121,7 @@ fn read_security_options(r: &mut Reader<'_>, fields: &Fields<'_>, engine: &mut E
                 engine.security_opt.push(format!("{name}={value}"));
             }
             ("seccomp", "builtin") => engine.security_opt.push("seccomp=builtin".to_owned()),
+            ("seccomp", _) if r.is_ignored(item.at, "security_opt") => {}
             ("seccomp", path) => match &r.options.deployer {
                 Some(deployer) => {
                     if let Some(file) = deployer.files.read_file(path, true, item.at, &mut r.log) {

@@ -1,6 +1,7 @@
 //! Tests of the crate's public functions, in one binary. Start with `golden`: its cases in `tests/cases` show what a
 //! user gets for a Compose file.
 
+mod builds;
 mod damaged;
 mod docs_page;
 mod examples;
