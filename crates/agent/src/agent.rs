@@ -1,6 +1,7 @@
 //! The agent's state, and how each input changes it. `action_results.rs` handles finished actions,
 //! `reconcile.rs` derives the next actions.
 
+use crate::exit_watch::ExitWatch;
 use crate::inventory::Inventory;
 use crate::reports::Reports;
 use crate::task::{Situation, TaskRecord};
@@ -172,6 +173,8 @@ impl Agent {
             }
             Input::ContainerChanged(container) => self.inventory.merge(container),
             Input::ContainerRemoved(container) => self.inventory.remove(&container),
+            Input::ContainerSignalled(container) => self.record_signal(&container),
+            Input::EventsInterrupted => self.interrupt_events(),
             Input::MemoryUsage(memory) => self.inventory.set_memory(memory),
             Input::ActionFinished { action, result } => {
                 self.action_finished(now, &action, result, &mut out);
@@ -191,6 +194,21 @@ impl Agent {
         }
         self.reconcile(now, &mut out);
         out
+    }
+
+    fn record_signal(&mut self, container: &ContainerId) {
+        if let Some(record) =
+            self.tasks.values_mut().find(|r| r.container.as_ref() == Some(container))
+        {
+            record.exit_watch = ExitWatch::Signalled;
+        }
+    }
+
+    fn interrupt_events(&mut self) {
+        self.tasks.values_mut().for_each(|record| record.exit_watch.interrupt(self.now));
+        if self.engine == EngineState::Listed {
+            self.engine = EngineState::Unlisted;
+        }
     }
 
     fn start_session(&mut self) {
@@ -285,6 +303,7 @@ impl Agent {
         if self.engine_ready() == ready {
             return;
         }
+        self.interrupt_events();
         self.engine = if ready { EngineState::Unlisted } else { EngineState::Down };
         self.next_engine_poll = self.now + self.settings.engine_poll_interval;
         out.push(Output::Event(if ready {

@@ -36,6 +36,10 @@ pub enum Input {
     ContainerChanged(Container),
     /// A container was removed.
     ContainerRemoved(ContainerId),
+    /// The engine sent a signal to a container, for example for `docker stop`.
+    ContainerSignalled(ContainerId),
+    /// The engine's events are no longer complete. The agent waits for the next `ContainersListed`.
+    EventsInterrupted,
     /// Memory usage of containers, in rounded bytes.
     MemoryUsage(Vec<(ContainerId, u64)>),
     /// An action finished.

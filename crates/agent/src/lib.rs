@@ -15,6 +15,7 @@ mod action_results;
 mod agent;
 mod container;
 mod container_config;
+mod exit_watch;
 mod failure_output;
 mod hooks;
 mod input;

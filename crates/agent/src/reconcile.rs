@@ -3,6 +3,7 @@
 
 use crate::agent::EngineState;
 use crate::container_config::{container_config, image};
+use crate::exit_watch::ExitWatch;
 use crate::pre_start::{self, PreStartStatus};
 use crate::task::{Situation, StartKind, TaskRecord, TaskStep};
 use crate::{
@@ -30,6 +31,7 @@ impl Agent {
         for record in self.tasks.values() {
             times.push(record.earliest_stop(&self.settings));
             times.extend(record.restart_at(&self.settings));
+            times.extend(record.exit_watch.settles_at());
             times.extend(record.pre_stop_deadline());
             times.extend(record.next_check_at());
         }
@@ -146,7 +148,8 @@ impl Agent {
             }
             // Decided now, because the new start is already visible when the action finishes.
             ActionKind::Start => {
-                record.start = if ran { StartKind::Restart } else { StartKind::First }
+                record.start = if ran { StartKind::Restart } else { StartKind::First };
+                record.exit_watch = ExitWatch::Watched;
             }
             _ => {}
         }

@@ -4,6 +4,7 @@
 //! [`TaskRecord::next_step`] derives the next step from that state and the container alone. Neither depends on
 //! past events, so a step that got lost is simply returned again.
 
+use crate::exit_watch::ExitWatch;
 use crate::startup_checks::StartupChecks;
 use crate::{
     Container, ContainerId, ContainerState, Health, HookProgress, Settings, failure_output,
@@ -44,7 +45,9 @@ pub(crate) struct TaskRecord {
     running_since: Option<Time>,
     /// When the process was first seen to have exited.
     exited_at: Option<Time>,
-    /// In-place restarts since the last stable run.
+    /// Whether an exit of the process is voluntary.
+    pub(crate) exit_watch: ExitWatch,
+    /// In-place restarts since the last stable run or exit with code 0.
     consecutive_restarts: u32,
     /// What the next or current start of the container is.
     pub(crate) start: StartKind,
@@ -141,6 +144,7 @@ impl TaskRecord {
             stop_request: None,
             running_since: None,
             exited_at: None,
+            exit_watch: ExitWatch::default(),
             consecutive_restarts: 0,
             start: StartKind::First,
             hooks: HookProgress::default(),
@@ -260,6 +264,7 @@ impl TaskRecord {
     fn observe_running(&mut self, situation: Situation<'_>, container: &Container) {
         self.running_since.get_or_insert(situation.now);
         self.exited_at = None;
+        self.exit_watch.observe_running();
         self.record_run(situation, container);
         if self.state.has_ended() {
             return;
@@ -292,7 +297,10 @@ impl TaskRecord {
 
     fn observe_exited(&mut self, situation: Situation<'_>, code: i64, out_of_memory: bool) {
         let window = self.assignment.spec.restart.window;
-        if self.running_since.take().is_some_and(|since| situation.now.since(since) >= window) {
+        let stable =
+            self.running_since.take().is_some_and(|since| situation.now.since(since) >= window);
+        self.exit_watch.observe_exit(situation.now);
+        if stable || code == 0 {
             self.consecutive_restarts = 0;
         }
         self.exited_at.get_or_insert(situation.now);
@@ -306,9 +314,22 @@ impl TaskRecord {
             None if out_of_memory && code != 0 && self.is_wanted() => TaskState::Failed {
                 reason: format!("out of memory: killed by the kernel (exit code {code})"),
             },
+            None if code == 0 && self.is_wanted() && self.completes_voluntarily_only() => {
+                match self.exit_watch.interruption() {
+                    Some(reason) => TaskState::Failed { reason: reason.to_owned() },
+                    None if self.exit_watch.is_voluntary(situation.now) => {
+                        TaskState::Exited { code }
+                    }
+                    None => TaskState::Stopping,
+                }
+            }
             None => TaskState::Exited { code },
         };
         self.advance(ended);
+    }
+
+    fn completes_voluntarily_only(&self) -> bool {
+        self.assignment.spec.restart_condition() == RestartCondition::UnlessCompleted
     }
 
     /// Returns the next step for the task, given its container.
@@ -396,6 +417,9 @@ impl TaskRecord {
         let wants = match policy.condition {
             RestartCondition::Never => false,
             RestartCondition::OnFailure => code != 0,
+            RestartCondition::UnlessCompleted => {
+                code != 0 || self.exit_watch.interruption().is_some()
+            }
             RestartCondition::Any => true,
         };
         let left = policy.max_attempts.is_none_or(|max| self.restarts_in_place < max);

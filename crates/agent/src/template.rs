@@ -1,14 +1,23 @@
 //! Values that a container gets about its own task: placeholders in the spec, and environment variables.
 //! Neither is part of the spec's digest, so adding more does not recreate running containers.
 
-use model::Assignment;
 use model::template::{Placeholder, expand};
+use model::{Assignment, Slot};
 use std::collections::BTreeMap;
 
 /// Returns the name of a task's container.
 pub(crate) fn container_name(assignment: &Assignment) -> String {
-    let Assignment { project, service, slot, task, .. } = assignment;
-    format!("{project}-{service}-{slot}.{task}")
+    let Assignment { project, service, task, .. } = assignment;
+    format!("{project}-{service}-{}.{task}", slot_name(assignment))
+}
+
+/// Returns the replica's number, or for a global service the name of its node, as `clusterctl ps` shows them.
+/// Host names and `{{.Task.Slot}}` keep the node's ID, because stored data may lie under these.
+fn slot_name(assignment: &Assignment) -> String {
+    match (assignment.slot, &assignment.node) {
+        (Slot::Node(_), Some(node)) => node.name.to_string(),
+        (slot, _) => slot.to_string(),
+    }
 }
 
 /// Fills in the placeholders of a text. Unknown ones stay as they are.
@@ -34,7 +43,7 @@ pub(crate) fn environment(assignment: &Assignment) -> BTreeMap<String, String> {
     let defaults = [
         ("CLUSTER_PROJECT", Some(assignment.project.to_string())),
         ("CLUSTER_SERVICE", Some(assignment.service.to_string())),
-        ("CLUSTER_SLOT", Some(assignment.slot.to_string())),
+        ("CLUSTER_SLOT", Some(slot_name(assignment))),
         ("CLUSTER_NODE", assignment.node.as_ref().map(|n| n.name.to_string())),
     ];
     let defaults = defaults.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?)));

@@ -26,6 +26,8 @@ pub enum ContainerEvent {
     Updated(Container),
     /// A container was removed.
     Removed(ContainerId),
+    /// The engine sent a signal to a container.
+    Signalled(ContainerId),
     /// Events may have been missed, because the connection is new or was interrupted. List all containers.
     ResyncNeeded,
 }
@@ -104,6 +106,9 @@ impl Engine {
         if event.action.as_deref() == Some("destroy") {
             return Ok(Some(ContainerEvent::Removed(id)));
         }
+        if event.action.as_deref() == Some("kill") {
+            return Ok(Some(ContainerEvent::Signalled(id)));
+        }
         // A container that has disappeared since then has its own `destroy` event.
         Ok(self.inspect(&id).await?.map(ContainerEvent::Updated))
     }
@@ -111,5 +116,5 @@ impl Engine {
 
 /// Event actions that matter. The `exec_*` events, which health checks produce every few seconds, are left
 /// out.
-const EVENT_ACTIONS: [&str; 7] =
-    ["start", "die", "oom", "pause", "unpause", "health_status", "destroy"];
+const EVENT_ACTIONS: [&str; 8] =
+    ["start", "kill", "die", "oom", "pause", "unpause", "health_status", "destroy"];

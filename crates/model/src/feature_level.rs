@@ -4,7 +4,11 @@
 //! If you add a command, or a field that changes the meaning of one, raise [`crate::limits::FEATURE_LEVEL`]
 //! and add the command here.
 
-use crate::{Change, Command, ContentKind, Deploy, Hooks, Refusal, ServiceSpec, State};
+use crate::{
+    Change, Command, ContentKind, Deploy, Hooks, ProjectSpec, Refusal, RestartCondition,
+    ServiceSpec, State,
+};
+use std::sync::Arc;
 
 /// Feature level of the first releases.
 const FIRST: u32 = 2;
@@ -27,6 +31,8 @@ const SELINUX_LABELS: u32 = 4;
 const SCHEDULES: u32 = 4;
 /// Adds rebalancing.
 pub(crate) const REBALANCING: u32 = 4;
+/// Adds [`RestartCondition::UnlessCompleted`].
+const COMPLETION_BY_DEFAULT: u32 = 4;
 
 impl Command {
     /// The lowest feature level that supports this command.
@@ -99,6 +105,9 @@ fn level_of(deploy: &Deploy) -> u32 {
     if rules.any(|rule| rule.auto_tls.is_some() || rule.hsts_seconds.is_some()) {
         return CERTIFICATES;
     }
+    if deploy.spec.services.values().any(|spec| completes_by_default(spec)) {
+        return COMPLETION_BY_DEFAULT;
+    }
     let asks =
         !deploy.contents.is_empty() || !deploy.privileges.is_empty() || deploy.grant_privileges;
     let more = |spec: &ServiceSpec| {
@@ -114,6 +123,23 @@ fn level_of(deploy: &Deploy) -> u32 {
             || update.max_failure_ratio.is_some()
     };
     if asks || deploy.spec.services.values().any(|spec| more(spec)) { 3 } else { FIRST }
+}
+
+fn completes_by_default(spec: &ServiceSpec) -> bool {
+    spec.restart.condition == RestartCondition::UnlessCompleted
+}
+
+impl ProjectSpec {
+    /// Gives services without a restart policy the default of older releases, which is to always restart, if
+    /// the cluster's nodes (`level`) or the client need that. An older client also omits `restart: always`.
+    pub fn adapt_default_restart(&mut self, level: u32, is_older_client: bool) {
+        if level >= COMPLETION_BY_DEFAULT && !is_older_client {
+            return;
+        }
+        for spec in self.services.values_mut().filter(|spec| completes_by_default(spec)) {
+            Arc::make_mut(spec).restart.condition = RestartCondition::Any;
+        }
+    }
 }
 
 impl State {

@@ -113,7 +113,7 @@ fn data_problem(state: &State, node: NodeId, known: &[Problem]) -> Option<Proble
 fn missing_replicas(state: &State, plan: &Plan) -> BTreeMap<ServiceId, (usize, Reason)> {
     let mut missing: BTreeMap<ServiceId, (usize, Reason)> = BTreeMap::new();
     let reachable = |n: &NodeId| state.nodes.get(n).is_some_and(|n| n.readiness != Readiness::Lost);
-    for waiting in plan.waiting.iter().filter(|w| w.reason != Reason::Completed) {
+    for waiting in plan.waiting.iter().filter(|w| !w.reason.is_success()) {
         let mut tasks = state.tasks_in(waiting.service, waiting.slot);
         if !tasks.any(|t| t.is_active() && reachable(&t.node)) {
             missing.entry(waiting.service).or_insert_with(|| (0, waiting.reason.clone())).0 += 1;

@@ -57,6 +57,11 @@ pub enum Reason {
         /// How the last attempt ended, if known.
         last_exit: Option<String>,
     },
+    /// The replica of a periodic service exited with code 0, and its next run is not due yet.
+    NextRun {
+        /// Time until the next run.
+        remaining: Duration,
+    },
     /// The replica completed. It is not restarted.
     Completed,
     /// The replica failed, and its restart policy does not restart it.
@@ -242,6 +247,11 @@ impl Rejection {
 }
 
 impl Reason {
+    /// Returns true if the replica has done its work, for good or until its next run.
+    pub fn is_success(&self) -> bool {
+        matches!(self, Self::Completed | Self::NextRun { .. })
+    }
+
     /// Summarizes the rejections of all nodes.
     pub(crate) fn no_suitable_node(rejections: impl Iterator<Item = Rejection>) -> Self {
         Self::NoSuitableNode(count_rejections(rejections))
@@ -303,6 +313,9 @@ impl fmt::Display for Reason {
                 let seconds = remaining.as_millis().div_ceil(1000);
                 write!(f, "backing off {seconds} s after {}", Counted(*failures, "failure"))?;
                 write_last_exit(f, last_exit.as_ref())
+            }
+            Self::NextRun { remaining } => {
+                write!(f, "exited (0); next run in {} s", remaining.as_millis().div_ceil(1000))
             }
             Self::Completed => f.write_str("completed"),
             Self::NotRestarted { last_exit } => {

@@ -1,5 +1,5 @@
 //! Applies restart policies. Records tasks that ended by themselves or became unhealthy, with a back-off that
-//! doubles with each consecutive failure, and decides which slots must not be filled yet.
+//! doubles with each consecutive failure (not after exit code 0), and decides which slots must not be filled yet.
 //!
 //! The state keeps the record of each slot (`SlotRecord`), so a new leader continues with it. A new
 //! generation starts with an empty record.
@@ -9,6 +9,7 @@ use crate::context::{Context, ServiceEntry, TaskEntry, last_ended_task};
 use crate::draft::PlanDraft;
 use crate::rollout::ServiceProgress;
 use crate::rollout::policy;
+use crate::scale::tasks_in_slot;
 use crate::task_health::unreachable_cause;
 use model::{
     Availability, Change, DesiredState, NodeId, RestartCondition, RestartPolicy, Slot, SlotRecord,
@@ -69,8 +70,12 @@ pub(crate) fn process_exits(
     }
     if record.not_before > ctx.now {
         draft.schedule_wake(record.not_before);
+        let remaining = record.not_before.since(ctx.now);
+        if last.is_some_and(|task| is_periodic_run(svc, task)) {
+            return Some(Reason::NextRun { remaining });
+        }
         return Some(Reason::BackingOff {
-            remaining: record.not_before.since(ctx.now),
+            remaining,
             failures: record.consecutive_failures,
             last_exit: last.map(exit_text),
         });
@@ -164,10 +169,14 @@ fn record_exit(
 ) {
     let policy = &svc.spec.restart;
     let completed = task.state == TaskState::Exited { code: 0 };
-    let failures = failures_after(record, task, at, policy.window);
+    let periodic = is_periodic_run(svc, task);
+    // A limit of attempts counts every restart.
+    let is_counted = !periodic || policy.max_attempts.is_some();
+    let failures = if is_counted { failures_after(record, task, at, policy.window) } else { 0 };
     let give_up = match svc.spec.restart_condition() {
         RestartCondition::Never => true,
         RestartCondition::OnFailure if completed => true,
+        RestartCondition::UnlessCompleted if completed => !breaks_update(svc, task),
         _ => policy.max_attempts.is_some_and(|max| failures > max),
     };
     let failed_here = if completed {
@@ -182,7 +191,10 @@ fn record_exit(
     record.given_up = give_up;
     record.completed = completed;
     // Another task of the slot may have ended later and been recorded first.
-    record.not_before = record.not_before.max(at + back_off(policy, failures));
+    let delay =
+        if completed { delay_after_success(policy, failures) } else { back_off(policy, failures) };
+    record.not_before = record.not_before.max(at + delay);
+    let succeeded = completed && give_up || periodic;
     draft.push(Change::RecordTaskEnd {
         service: svc.service.id,
         slot: task.slot,
@@ -192,15 +204,41 @@ fn record_exit(
         not_before: record.not_before,
         give_up,
         failures_on_node: failed_here,
-        counts_against_rollout: !(completed && give_up) && policy::counts_as_failure(svc, task, at),
+        counts_against_rollout: !succeeded && policy::counts_as_failure(svc, task, at),
     });
 }
 
+/// Returns true if the task is a successful run of a periodic service.
+fn is_periodic_run(svc: &ServiceEntry<'_>, task: &Task) -> bool {
+    svc.spec.is_periodic() && task.is_completed() && !breaks_update(svc, task)
+}
+
+/// Returns true if the task ended early in a rollout, in place of a task that kept running until it was
+/// replaced. That is a failure even with exit code 0: a server that only prints its usage would otherwise
+/// replace every working replica.
+fn breaks_update(svc: &ServiceEntry<'_>, task: &Task) -> bool {
+    let slot = || tasks_in_slot(svc, task.slot).iter().rev().map(|e| e.task);
+    // The record of the old task may be deleted before the last attempt.
+    let broke_before = || {
+        svc.service.rollout.as_ref().is_some_and(|r| r.failures_by_slot.contains_key(&task.slot))
+            && slot().any(|other| other.id < task.id && other.is_completed())
+    };
+    let kept_running = |old: &Task| old.is_active() || old.desired_state == DesiredState::Stop;
+    task.ended_at.is_some_and(|at| policy::counts_as_failure(svc, task, at))
+        && slot().find(|other| !svc.is_current(other)).map_or_else(broke_before, kept_running)
+}
+
 /// Returns the number of consecutive failures including this one. A run as long as the restart policy's
-/// `window` resets the count.
+/// `window` resets the count, and so does the first failure after exit code 0.
 fn failures_after(record: &SlotRecord, task: &Task, at: Time, window: Duration) -> u32 {
     let stable = task.running_since.is_some_and(|since| at.since(since) >= window);
-    if stable { 1 } else { record.consecutive_failures.saturating_add(1) }
+    let first = record.completed && !task.is_completed();
+    if stable || first { 1 } else { record.consecutive_failures.saturating_add(1) }
+}
+
+/// Returns the delay after exit code 0, given the number of consecutive short runs.
+fn delay_after_success(policy: &RestartPolicy, runs: u32) -> Duration {
+    if runs <= 1 { policy.delay } else { policy.delay.max(MIN_REPEATED_BACKOFF) }
 }
 
 /// Returns the delay after the given number of consecutive failures.

@@ -196,7 +196,7 @@ pub(crate) fn fill_slot(
     let not_due = process_exits(ctx, svc, slot, tasks, draft).filter(|reason| {
         *reason != Reason::Completed || !colocation::is_missing_base(ctx, svc, slot)
     });
-    let failing = not_due.as_ref().is_some_and(|reason| *reason != Reason::Completed);
+    let failing = not_due.as_ref().is_some_and(|reason| !reason.is_success());
     let reason = not_due
         .or_else(|| blocking_task(ctx, svc, slot, tasks))
         .or_else(|| crate::placement::volume_being_deleted(ctx, svc, slot));
@@ -210,10 +210,11 @@ pub(crate) fn fill_slot(
         .into_iter()
         .flatten()
         .any(|e| e.task.state.has_ended());
-    let follows = ended && reason != Some(Reason::Completed) || was_stopped_for_refill(svc, tasks);
+    let succeeded = reason.as_ref().is_some_and(Reason::is_success);
+    let follows = ended && !succeeded || was_stopped_for_refill(svc, tasks);
     // An unreachable old task does not start the slot's update.
-    progress.has_unstarted |= reason != Some(Reason::Completed)
-        && tasks.last().is_some_and(|e| !svc.is_up_to_date(e.task));
+    progress.has_unstarted |=
+        !succeeded && tasks.last().is_some_and(|e| !svc.is_up_to_date(e.task));
     if failing || stopping || follows {
         progress.mark_updating(svc, slot, count);
     }

@@ -242,6 +242,15 @@ fn environment_variables_identify_the_replica() {
 }
 
 #[test]
+fn a_global_replica_is_named_after_its_node() {
+    let global = Assignment { slot: model::Slot::Node(NODE), ..task(1) };
+    let made = create(&cluster(), &global);
+    assert_eq!(made.name, format!("shop-web-n7.{}", global.task));
+    assert_eq!(made.environment["CLUSTER_SLOT"], "n7");
+    assert_eq!(made.hostname, "web-node7", "stored data may depend on it");
+}
+
+#[test]
 fn the_digest_is_stable_across_releases() {
     let made = create(&cluster(), &with_spec(1, spec()));
     assert_eq!(made.labels[label::DIGEST], "8c6bd99764f8521e");

@@ -2,6 +2,7 @@
 //! agent by hand; `properties` is the property test.
 #![allow(clippy::unwrap_used, reason = "a test ends where its assumption does")]
 
+mod completion;
 mod create;
 mod hooks;
 mod isolation;

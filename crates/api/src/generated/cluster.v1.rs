@@ -3352,7 +3352,7 @@ pub struct WaitingSummary {
 pub struct WaitingInfo {
     #[prost(enumeration = "waiting_info::Kind", tag = "1")]
     pub kind: i32,
-    /// With BACKING_OFF: failures in a row, and milliseconds until the next start.
+    /// With BACKING_OFF: failures in a row. With BACKING_OFF and NEXT_RUN: milliseconds until the next start.
     #[prost(uint32, tag = "2")]
     pub failures: u32,
     #[prost(uint64, tag = "3")]
@@ -3413,6 +3413,8 @@ pub mod waiting_info {
         NodeAway = 13,
         /// The replica's earlier task must stop first.
         EarlierTask = 14,
+        /// The replica exited with code 0 and runs again after the delay of its restart policy.
+        NextRun = 120,
     }
     impl Kind {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -3437,6 +3439,7 @@ pub mod waiting_info {
                 Self::UnreachableTask => "UNREACHABLE_TASK",
                 Self::NodeAway => "NODE_AWAY",
                 Self::EarlierTask => "EARLIER_TASK",
+                Self::NextRun => "NEXT_RUN",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -3458,6 +3461,7 @@ pub mod waiting_info {
                 "UNREACHABLE_TASK" => Some(Self::UnreachableTask),
                 "NODE_AWAY" => Some(Self::NodeAway),
                 "EARLIER_TASK" => Some(Self::EarlierTask),
+                "NEXT_RUN" => Some(Self::NextRun),
                 _ => None,
             }
         }
@@ -3693,6 +3697,9 @@ pub struct DeployRequest {
     /// cluster creates it on one node.
     #[prost(string, repeated, tag = "112")]
     pub missing_paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// A service without a restart policy is complete when it exits with code 0. Otherwise it is always restarted.
+    #[prost(bool, tag = "120")]
+    pub complete_by_default: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MountedSource {

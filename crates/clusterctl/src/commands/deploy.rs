@@ -223,6 +223,7 @@ async fn deploy(
         sources: shipment.sources(),
         machine: api::machine_id(),
         missing_paths: shipment.missing_paths(),
+        complete_by_default: true,
     };
     session.output.info("Resolving images");
     let mut reply = submit(session, project.stamp, &request).await?;
@@ -367,6 +368,7 @@ services:
     image: nginx
   db:
     image: postgres
+    restart: always
     environment: {PEER: 'http://api:80'}
   job:
     image: busybox
@@ -435,7 +437,7 @@ services:
     fn services_without_restarts_may_exit() {
         let goal = goal(&loaded(SHOP), &DeployReply { index: 7, ..DeployReply::default() }, 3);
         let Goal::Deployed { may_exit, min_index, project, .. } = goal else { panic!() };
-        assert_eq!(may_exit, ["job".to_owned()].into());
+        assert_eq!(may_exit, ["api", "job", "web"].map(str::to_owned).into());
         assert_eq!((min_index, project.as_str()), (7, "shop"));
     }
 }

@@ -7,6 +7,7 @@ use super::rollout::apply_rollout;
 use crate::output::lists::full_name;
 use api::v1::replica_summary::Condition;
 use api::v1::rollout_summary::Phase;
+use api::v1::waiting_info::Kind;
 use api::v1::{ReplicaSummary, ServiceSummary};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -135,7 +136,9 @@ fn deployed(service: &ServiceSummary, all: &[ReplicaSummary], may_exit: bool) ->
     if may_exit {
         let alive: BTreeSet<&str> = alive().map(|r| r.name.as_str()).collect();
         let exited = last_ended.values().filter(|r| {
+            // A task that the cluster stopped has not done its work, whatever its exit code.
             r.current
+                && r.wanted
                 && !alive.contains(r.name.as_str())
                 && replica_number(r) <= u64::from(service.wanted)
         });
@@ -144,11 +147,16 @@ fn deployed(service: &ServiceSummary, all: &[ReplicaSummary], may_exit: bool) ->
     }
     let desired = service.wanted as usize;
     let running = replicas.iter().filter(|r| is_up_to_date(r)).count();
-    let is_completed = |entry: &&Entry| matches!(entry.status, Status::Completed { .. });
+    let is_completed =
+        |entry: &&Entry| matches!(entry.status, Status::Completed { .. } | Status::AwaitingNextRun);
     let completed = entries.iter().filter(is_completed).count();
     // The cluster lists tasks that completed long ago no longer, but still counts them.
-    let counted = (service.completed as usize).min(desired.saturating_sub(running));
-    let ready = running + completed.max(counted);
+    let ready =
+        running + completed.max(service.completed as usize).min(desired.saturating_sub(running));
+    if ready == desired {
+        // The remaining ones belong to nodes on which a global service no longer runs.
+        entries.retain(|entry| !matches!(entry.status, Status::Ended { .. }));
+    }
     let stage = match last_stage(&entries) {
         // A surplus replica is about to be stopped.
         Stage::Done if ready != desired => Stage::InProgress,
@@ -208,6 +216,11 @@ fn alive_entry(replica: &ReplicaSummary, previous: Option<&ReplicaSummary>) -> E
     let (stage, status) = match replica.condition_code() {
         Condition::Unreachable => (Stage::Done, Status::Unreachable { node }),
         _ if is_up_to_date(replica) => (Stage::Done, Status::Running { node }),
+        Condition::Waiting
+            if replica.waiting.as_ref().is_some_and(|w| w.kind() == Kind::NextRun) =>
+        {
+            (Stage::Done, Status::AwaitingNextRun)
+        }
         Condition::Waiting => {
             let (reason, info) = (replica.reason.clone(), replica.waiting.clone());
             (Stage::Blocked, Status::Pending { reason, info: info.unwrap_or_default() })
@@ -473,6 +486,16 @@ pub(crate) mod tests {
         let scaled_down = goal(&["job"]).progress(&at(10, vec![service("job", 1)], ended));
         assert!(!scaled_down.done && !scaled_down.has_failed());
         assert_eq!(scaled_down.groups[0].entries.len(), 1, "the second is not desired any more");
+    }
+
+    #[test]
+    fn only_an_exit_of_its_own_accord_completes_a_replica() {
+        let done =
+            |replica| goal(&["web"]).progress(&at(10, vec![service("web", 1)], vec![replica])).done;
+        assert!(!done(ReplicaSummary { wanted: false, ..exited("web.1", 0) }));
+        let waiting =
+            Some(api::v1::WaitingInfo { kind: Kind::NextRun.into(), ..Default::default() });
+        assert!(done(ReplicaSummary { waiting, ..replica("web.1", Condition::Waiting) }));
     }
 
     #[test]

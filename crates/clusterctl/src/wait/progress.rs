@@ -94,6 +94,8 @@ pub(crate) enum Status {
     Completed {
         node: String,
     },
+    /// The task exited with code 0 and runs again after the delay of its restart policy.
+    AwaitingNextRun,
     /// The task ended otherwise. `exit_code` is `None` if the engine could not run it.
     Ended {
         node: String,
@@ -249,6 +251,7 @@ impl fmt::Display for Status {
             Self::Stopping { node } => write!(f, "Stopping on {node}"),
             Self::Unreachable { node } => write!(f, "Unreachable: {node} is lost"),
             Self::Completed { node } => write!(f, "Completed on {node}"),
+            Self::AwaitingNextRun => f.write_str("Exited (0); runs again after its restart delay"),
             Self::Ended { node, exit_code: Some(code), .. } => {
                 write!(f, "Exited ({code}) on {node}")
             }

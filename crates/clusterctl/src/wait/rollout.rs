@@ -16,7 +16,9 @@ pub(crate) fn apply_rollout(
 ) -> Group {
     let Some(rollout) = service.rollout.as_ref().filter(|_| !service.removed) else { return group };
     let completed = rollout.phase_code() == Phase::Completed;
-    if rollout.moved < min_index && completed {
+    // Scaling to zero pauses a roll-out, and has succeeded all the same.
+    let emptied = accept_rollback && service.wanted == 0;
+    if rollout.moved < min_index && completed || emptied {
         return group;
     }
     if let Some(status) = failure(rollout, service, &group, accept_rollback) {
@@ -114,6 +116,13 @@ mod tests {
         let paused = RolloutSummary { moved: 3, ..rollout(Phase::Paused) };
         let text = "Roll-out paused: 1 of 3 new replicas failed (exited 1)";
         assert_eq!(progress(paused, true), (Stage::Failed, text.into()), "since whenever");
+    }
+
+    #[test]
+    fn scaling_to_zero_fails_the_deployment_but_not_the_scaling() {
+        let emptied = ServiceSummary { wanted: 0, ..service(rollout(Phase::Paused)) };
+        let stage = |scaling| apply_rollout(group(Stage::Done), &emptied, 10, scaling).stage;
+        assert_eq!([stage(false), stage(true)], [Stage::Failed, Stage::Done]);
     }
 
     #[test]

@@ -33,6 +33,7 @@ pub(crate) async fn deploy(
     }
     let (mut spec, powers) = compose::parse_with_privileges(&message.document)
         .map_err(|complaints| Status::invalid_argument(complaints.to_string()))?;
+    spec.adapt_default_restart(manager.log.state().feature_level, !message.complete_by_default);
     // `apply` checks this again. The early check saves resolving the images, and covers dry runs.
     let granted = manager.log.state().granted(&spec.name);
     let missing: BTreeSet<Privilege> =

@@ -1,7 +1,8 @@
 //! `clusterctl logs`: merges the logs of replicas from all nodes.
 //!
 //! It works without a quorum, because this manager's own state says where the containers are. A client that follows the
-//! logs also gets those of replicas that start later, and of nodes that were unreachable for a while.
+//! logs also gets those of replicas that start later, and of nodes that were unreachable for a while. The containers that
+//! a replica has had are read one after the other, so that its lines are in order.
 
 use crate::admin::streams::Replies;
 use crate::clock;
@@ -9,7 +10,7 @@ use crate::manager_driver::ManagerDriver;
 use crate::node::NodeContext;
 use api::v1::{self, containers_client::ContainersClient};
 use jiff::Timestamp;
-use model::{NodeId, State, Task, TaskId, TaskState};
+use model::{NodeId, Readiness, State, Task, TaskId, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::net::SocketAddr;
@@ -40,7 +41,9 @@ pub(crate) fn logs(
     query: v1::LogsQuery,
 ) -> Result<Replies<v1::LogsReply>, Status> {
     let state = manager.log.state();
-    match state.tasks.values().filter(|t| chosen(&state, t, &query)).count() {
+    let initial: BTreeSet<TaskId> =
+        state.tasks.values().filter(|t| chosen(&state, t, &query)).map(|t| t.id).collect();
+    match initial.len() {
         0 => {
             return Err(Status::not_found("replica not found; list them with `clusterctl ps -a`"));
         }
@@ -59,7 +62,9 @@ pub(crate) fn logs(
             manager,
             query,
             sender: sender.clone(),
+            initial,
             opened: BTreeSet::new(),
+            reading: BTreeSet::new(),
             channels: LogChannels::default(),
             open: JoinSet::new(),
         };
@@ -78,25 +83,30 @@ struct LogMerger {
     manager: Arc<ManagerDriver>,
     query: v1::LogsQuery,
     sender: Sender,
+    /// The selected tasks at the time of the request.
+    initial: BTreeSet<TaskId>,
     opened: BTreeSet<TaskId>,
+    /// Tasks whose logs are open.
+    reading: BTreeSet<TaskId>,
     channels: LogChannels,
-    open: JoinSet<()>,
+    open: JoinSet<TaskId>,
 }
 
 impl LogMerger {
     /// Returns when all logs have ended. With `follow`, returns when no replica can write any more.
     async fn run(&mut self) {
         let mut states = self.manager.log.watch_state();
-        let mut first = true;
         loop {
             let state = states.borrow_and_update().clone();
-            let more = self.open_logs(&state, first);
-            first = false;
+            let more = self.open_logs(&state);
             if self.open.is_empty() && !(self.query.follow && more) {
                 return;
             }
             tokio::select! {
-                Some(_) = self.open.join_next() => {}
+                Some(finished) = self.open.join_next() => match finished {
+                    Ok(task) => drop(self.reading.remove(&task)),
+                    Err(_) => self.reading.clear(),
+                },
                 // An error makes the client continue at another manager. The end of the stream would end the logs.
                 changed = states.changed(), if self.query.follow => if changed.is_err() {
                     let gone = Status::unavailable("this node is no longer a manager");
@@ -108,17 +118,28 @@ impl LogMerger {
     }
 
     /// Opens the logs of new tasks. Returns whether more output is expected.
-    fn open_logs(&mut self, state: &State, first: bool) -> bool {
+    fn open_logs(&mut self, state: &State) -> bool {
         let mut more = false;
         for task in state.tasks.values().filter(|t| chosen(state, t, &self.query)) {
             more |= may_continue(state, task);
+            let first = self.initial.contains(&task.id);
             // With `follow`, wait until the container has started. Otherwise the node reports that it has no log.
             let is_due = if self.query.follow { has_started(task) } else { first };
             if !is_due || self.open.len() >= MAX_CONTAINERS || self.opened.contains(&task.id) {
                 continue;
             }
+            // A node that does not answer must not delay the lines of the others.
+            let answers = |t: &&Task| {
+                state.nodes.get(&t.node).is_some_and(|n| n.readiness == Readiness::Ready)
+            };
+            let open =
+                state.tasks_in(task.service, task.slot).filter(|t| self.reading.contains(&t.id));
+            if open.filter(answers).any(|other| is_read_before(other, task, self.query.follow)) {
+                continue;
+            }
             let Some(on) = state.nodes.get(&task.node) else { continue };
             self.opened.insert(task.id);
+            self.reading.insert(task.id);
             let replica = state.replica_name(task);
             let request = v1::LogsRequest {
                 task_index: task.id.index,
@@ -134,10 +155,20 @@ impl LogMerger {
             let log =
                 ContainerLog { task: task.id, node_name: on.name.to_string(), channel, request };
             let (manager, sender) = (Arc::clone(&self.manager), self.sender.clone());
-            self.open.spawn(async move { log.forward(&manager, &sender).await });
+            let id = task.id;
+            self.open.spawn(async move {
+                log.forward(&manager, &sender).await;
+                id
+            });
         }
         more
     }
+}
+
+/// Returns whether the log of `other` must end before that of `task`, a task of the same replica, is opened. A followed
+/// log does not end while its container runs.
+fn is_read_before(other: &Task, task: &Task, follow: bool) -> bool {
+    other.id < task.id && (!follow || other.state.has_ended())
 }
 
 /// Returns whether the task's container has started and has a log.
@@ -291,6 +322,16 @@ mod tests {
             memory_used: 0,
             restarts_in_place: 0,
         }
+    }
+
+    #[test]
+    fn the_containers_of_a_replica_are_read_in_order() {
+        let new = Task { id: TaskId { index: 9, position: 0 }, ..task(TaskState::Running) };
+        let (crashed, replaced) = (task(TaskState::Exited { code: 1 }), task(TaskState::Running));
+        assert!(is_read_before(&crashed, &new, false) && is_read_before(&crashed, &new, true));
+        assert!(is_read_before(&replaced, &new, false));
+        assert!(!is_read_before(&replaced, &new, true), "both run during an update");
+        assert!(!is_read_before(&new, &crashed, false));
     }
 
     #[test]

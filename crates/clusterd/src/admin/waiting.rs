@@ -25,6 +25,10 @@ pub(crate) fn waiting_info(reason: &Reason) -> WaitingInfo {
             last_failure: text(last_exit),
             ..of_kind(Kind::BackingOff)
         },
+        Reason::NextRun { remaining } => WaitingInfo {
+            retry_ms: u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX),
+            ..of_kind(Kind::NextRun)
+        },
         Reason::Completed => of_kind(Kind::Completed),
         Reason::NotRestarted { last_exit } => {
             WaitingInfo { last_failure: text(last_exit), ..of_kind(Kind::NotRestarted) }

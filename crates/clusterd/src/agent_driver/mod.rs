@@ -217,7 +217,11 @@ impl AgentDriver {
                         self.send_input(Input::ContainerRemoved(container));
                         Arc::clone(&self).remove_unused_files();
                     }
-                    Some(docker::ContainerEvent::ResyncNeeded) => Arc::clone(&self).resync(engine.clone()).await,
+                    Some(docker::ContainerEvent::Signalled(container)) => self.send_input(Input::ContainerSignalled(container)),
+                    Some(docker::ContainerEvent::ResyncNeeded) => {
+                        self.send_input(Input::EventsInterrupted);
+                        Arc::clone(&self).resync(engine.clone()).await;
+                    }
                     None => return,
                 },
             }

@@ -56,7 +56,9 @@ impl WaitingReplicas {
 
 fn elapse(waiting: &Waiting, elapsed: Duration) -> Waiting {
     let mut waiting = waiting.clone();
-    if let Reason::BackingOff { remaining, .. } = &mut waiting.reason {
+    if let Reason::BackingOff { remaining, .. } | Reason::NextRun { remaining } =
+        &mut waiting.reason
+    {
         *remaining = remaining.saturating_sub(elapsed);
     }
     waiting

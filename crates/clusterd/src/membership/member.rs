@@ -116,6 +116,8 @@ impl Member {
     pub(crate) async fn stop(&self) {
         // Must come first, because the next report would cancel the announced absence.
         self.facts_reporter.abort();
+        // The host may be shutting down, so containers that exit from now on have not completed.
+        self.agent_driver.send_input(agent::Input::EventsInterrupted);
         node_facts::announce_planned_stop(&self.node, &self.session).await;
         if let Ok(manager) = self.node.manager()
             && manager.log.is_leader()

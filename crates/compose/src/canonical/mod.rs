@@ -9,7 +9,6 @@ pub(crate) mod engine;
 pub(crate) mod networks;
 pub(crate) mod schedule;
 
-use crate::project::completion;
 use crate::service::http_tls::CERTRESOLVER_KEY;
 use crate::service::mounts::needs_tmpfs_key;
 use crate::service::traefik;
@@ -30,7 +29,6 @@ use model::{
 pub fn canonical(project: &ProjectSpec) -> String {
     let mut top = MapBuilder::default();
     top.put("name", text(project.name.as_str()));
-    let completes = completion::run_to_completion(&project.services);
     let written = project.services.iter().filter(|(_, s)| s.one_time_job.is_none());
     let depends = |s: &ServiceSpec| {
         let on = |d: &&Dependency| {
@@ -38,9 +36,7 @@ pub fn canonical(project: &ProjectSpec) -> String {
         };
         s.depends_on.iter().filter(on).cloned().collect::<Vec<_>>()
     };
-    let services = written
-        .map(|(n, s)| (n.to_string(), service(s, &depends(s), completes.contains(n))))
-        .collect();
+    let services = written.map(|(n, s)| (n.to_string(), service(s, &depends(s)))).collect();
     top.put("services", YamlValue::Map(services));
     top.put("networks", networks::write_networks(project));
     let volumes = project.volumes.iter().map(|(n, v)| (n.to_string(), volume(v))).collect();
@@ -60,9 +56,7 @@ fn volume(volume: &VolumeSpec) -> YamlValue {
     YamlValue::Map(out.0)
 }
 
-/// Writes a service. If others wait for it to complete, its restart policy is always written, because the
-/// default differs for such services.
-fn service(spec: &ServiceSpec, on: &[Dependency], completes: bool) -> YamlValue {
+fn service(spec: &ServiceSpec, on: &[Dependency]) -> YamlValue {
     let mut out = MapBuilder::default();
     container(&mut out, &spec.container, extension(spec));
     out.put("ports", list(&spec.ports, port));
@@ -83,7 +77,7 @@ fn service(spec: &ServiceSpec, on: &[Dependency], completes: bool) -> YamlValue 
     deploy.put("endpoint_mode", spec.round_robin.then(|| text("dnsrr")));
     deploy.put("resources", resources(&spec.resources, &spec.container.engine_options));
     deploy.put("placement", placement(&spec.placement));
-    deploy.put("restart_policy", restart(&spec.restart, completes));
+    deploy.put("restart_policy", restart(&spec.restart));
     deploy.put("update_config", policy(&spec.update));
     deploy.put("rollback_config", policy(&spec.rollback));
     out.put("deploy", deploy.build());
@@ -392,10 +386,7 @@ fn placement(placement: &Placement) -> Option<YamlValue> {
     out.build()
 }
 
-fn restart(policy: &RestartPolicy, completes: bool) -> Option<YamlValue> {
-    if !completes && *policy == RestartPolicy::default() {
-        return None;
-    }
+fn restart(policy: &RestartPolicy) -> Option<YamlValue> {
     let mut out = MapBuilder::default();
     out.put(
         "condition",
@@ -403,6 +394,8 @@ fn restart(policy: &RestartPolicy, completes: bool) -> Option<YamlValue> {
             RestartCondition::Never => "none",
             RestartCondition::OnFailure => "on-failure",
             RestartCondition::Any => "any",
+            // No word of the Compose Specification means this; only the absence of a policy does.
+            RestartCondition::UnlessCompleted => return None,
         }),
     );
     out.put("delay", text(duration_text(policy.delay)));

@@ -1,20 +1,17 @@
 //! Services that are expected to run to completion: other services wait for them to finish, or use their
 //! mounts.
 //!
-//! The cluster restarts containers by default, unlike Docker Compose. These services are restarted only after
-//! a failure, so that a successful run counts as completed.
+//! By default these services are restarted only after a failure, so that every exit with code 0 counts as
+//! completed, also if the node did not witness it.
 
 use crate::diagnostics::Location;
 use crate::reader::Reader;
 use model::{DependencyCondition, RestartCondition, ServiceName, ServiceSpec, SharedResource};
-use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the services that others expect to complete, or whose mounts others use.
-pub(crate) fn run_to_completion(
-    services: &BTreeMap<ServiceName, impl Borrow<ServiceSpec>>,
-) -> BTreeSet<ServiceName> {
-    let specs = || services.values().map(Borrow::<ServiceSpec>::borrow);
+fn run_to_completion(services: &BTreeMap<ServiceName, ServiceSpec>) -> BTreeSet<ServiceName> {
+    let specs = || services.values();
     let files = specs().flat_map(|s| &s.shares_with);
     let files =
         files.filter(|s| matches!(s.resource, SharedResource::Volumes { .. })).map(|s| &s.service);

@@ -278,10 +278,11 @@ fn parse_spread(text: &str) -> Result<String, String> {
 }
 
 fn read_restart(r: &mut Reader<'_>, service: &Fields<'_>, deploy: &Fields<'_>) -> RestartPolicy {
-    let simple = r.non_empty(service, "restart", parse_restart).unwrap_or_default();
+    let default = RestartPolicy::default();
+    let unset = RestartPolicy { condition: RestartCondition::UnlessCompleted, ..default };
+    let simple = r.non_empty(service, "restart", parse_restart).unwrap_or(unset);
     let Some(node) = deploy.get("restart_policy") else { return simple };
     let inner = r.fields(node, "restart_policy", Section::Restart);
-    let default = RestartPolicy::default();
     let conditions = [
         ("none", RestartCondition::Never),
         ("on-failure", RestartCondition::OnFailure),

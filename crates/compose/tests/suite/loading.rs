@@ -418,3 +418,18 @@ configs: {written: {content: plain}, external: {external: true}}
     let refused = load(input(&many, &long[1..])).unwrap_err().to_string();
     assert!(refused.contains("exceed 2 MiB in total"), "{refused}");
 }
+
+#[test]
+fn a_missing_restart_policy_differs_from_always_unless_a_node_or_the_client_is_older() {
+    use model::RestartCondition::{Any, UnlessCompleted};
+    let text = "services: {a: {image: x}, b: {image: x, restart: always}}";
+    let sent = read(text).spec.source;
+    let conditions = |level, is_older_client| {
+        let mut spec = parse_canonical(&sent, false).unwrap();
+        spec.adapt_default_restart(level, is_older_client);
+        spec.services.values().map(|s| s.restart.condition).collect::<Vec<_>>()
+    };
+    assert_eq!(conditions(4, false), [UnlessCompleted, Any]);
+    assert_eq!(conditions(3, false), [Any, Any]);
+    assert_eq!(conditions(4, true), [Any, Any]);
+}

@@ -234,6 +234,7 @@ impl AgentHarness {
             Some(change) = self.changes.recv() => match change {
                 ContainerEvent::Updated(container) => Input::ContainerChanged(container),
                 ContainerEvent::Removed(container) => Input::ContainerRemoved(container),
+                ContainerEvent::Signalled(container) => Input::ContainerSignalled(container),
                 ContainerEvent::ResyncNeeded => return self.resync(),
             },
             () = tokio::time::sleep(Duration::from_millis(200)) => {

@@ -240,9 +240,20 @@ impl ServiceSpec {
     /// The effective restart condition. A job's replica that exited with code 0 is never restarted.
     pub fn restart_condition(&self) -> RestartCondition {
         match self.restart.condition {
-            RestartCondition::Any if self.mode.is_job() => RestartCondition::OnFailure,
+            RestartCondition::Any | RestartCondition::UnlessCompleted if self.mode.is_job() => {
+                RestartCondition::OnFailure
+            }
             condition => condition,
         }
+    }
+
+    /// Whether the service repeats a piece of work at intervals: it is always restarted, after a delay longer
+    /// than the default, and has no clients that would miss it in between.
+    pub fn is_periodic(&self) -> bool {
+        self.restart_condition() == RestartCondition::Any
+            && self.restart.delay > RestartPolicy::default().delay
+            && self.ports.is_empty()
+            && self.http.is_empty()
     }
 
     /// Whether the old task of a slot must end before the new one starts, regardless of the update order.

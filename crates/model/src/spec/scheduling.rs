@@ -111,7 +111,8 @@ pub enum ConstraintKey {
 pub struct RestartPolicy {
     /// Which ends lead to a restart.
     pub condition: RestartCondition,
-    /// Delay before the first restart. It doubles with each consecutive failure, up to five minutes.
+    /// Delay before a restart. It doubles with each consecutive failure, up to five minutes, but not after exit
+    /// code 0.
     pub delay: Duration,
     /// Restarts after which the slot is given up; `None` for no limit.
     pub max_attempts: Option<u32>,
@@ -139,6 +140,9 @@ pub enum RestartCondition {
     OnFailure,
     /// All ends.
     Any,
+    /// All ends, except that the process exits with code 0 of its own accord. This applies if the Compose file
+    /// sets no restart policy. Servers also exit with code 0 when their engine, their host or a person stops them.
+    UnlessCompleted,
 }
 
 /// How the replicas of one generation are replaced by those of another.

@@ -108,6 +108,10 @@ pub(crate) fn finish_or_fail(
         failure_step(ctx, svc, rollout, failure_message(rollout, failed.len(), progress.slots))
     } else if let Some(needed) = rolled_back_dependency(ctx, svc, rollout) {
         failure_step(ctx, svc, rollout, format!("dependency {needed} was rolled back"))
+    } else if is_emptied_midway(svc, rollout) {
+        RolloutStep::Pause {
+            reason: "scaled to 0 replicas before the new release was proven".to_owned(),
+        }
     } else if progress.is_complete(svc) {
         RolloutStep::Complete
     } else {
@@ -120,6 +124,18 @@ pub(crate) fn finish_or_fail(
         step,
     });
     over
+}
+
+/// Returns true if a user scaled the service to zero while the rollout was replacing tasks. Completing it would
+/// make an untested release the one that later rollbacks restore.
+fn is_emptied_midway(svc: &ServiceEntry<'_>, rollout: &Rollout) -> bool {
+    let took_part =
+        |e: &TaskEntry<'_>| e.task.is_active() || e.task.id.index > rollout.last_changed_index;
+    svc.service.scale == 0
+        && !svc.service.is_global()
+        && svc.spec.mode.requested_replicas() != Some(0)
+        && rollout.rollback.is_none()
+        && svc.tasks.iter().any(took_part)
 }
 
 /// Returns the slots whose new task failed.
@@ -207,6 +223,6 @@ fn runs_to_completion(ctx: &Context<'_>, svc: &ServiceEntry<'_>) -> bool {
     match svc.spec.restart_condition() {
         RestartCondition::Never => true,
         RestartCondition::OnFailure => ctx.services.iter().any(awaited),
-        RestartCondition::Any => false,
+        RestartCondition::Any | RestartCondition::UnlessCompleted => false,
     }
 }

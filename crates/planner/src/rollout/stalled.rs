@@ -87,6 +87,7 @@ fn is_stalled(
     }
     match &waiting.reason {
         Reason::BackingOff { .. }
+        | Reason::NextRun { .. }
         | Reason::Completed
         | Reason::NotRestarted { .. }
         | Reason::RestartsExhausted { .. }

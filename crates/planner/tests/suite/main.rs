@@ -18,6 +18,7 @@ mod rebalancing;
 mod restart;
 mod restart_command;
 mod rollout;
+mod rollout_outcomes;
 mod rollout_policy;
 mod rollout_properties;
 mod scale;

@@ -36,12 +36,32 @@ fn fault_32_the_wait_doubles_to_five_minutes_and_is_forgotten_after_a_stable_run
 }
 
 #[test]
-fn a_task_that_exits_successfully_at_once_backs_off_too() {
+fn the_delay_applies_after_every_exit_with_code_0() {
+    for delay in [1, 10] {
+        let mut w = TestCluster::new(1);
+        let mut periodic = spec(1);
+        periodic.restart.delay = secs(delay);
+        w.deploy("web", periodic);
+        w.settle();
+        let waits = [0, 0, 0, 0, 1, 1, 0].map(|code| crash(&mut w, code).as_secs());
+        assert_eq!(waits, [1, 1, 1, 1, 1, 2, 1].map(|factor| factor * delay));
+    }
+}
+
+#[test]
+fn the_pause_of_a_periodic_service_is_no_failure() {
     let mut w = TestCluster::new(1);
-    w.deploy("web", spec(1));
-    w.settle();
-    assert_eq!(crash(&mut w, 0), secs(1));
-    assert_eq!(crash(&mut w, 0), secs(2));
+    for version in ["v1", "v2"] {
+        let mut periodic = crate::test_cluster::image(version, spec(1));
+        periodic.restart.delay = secs(3_600);
+        w.deploy("web", periodic);
+        w.settle();
+        w.exits(w.live("web")[0].id, 0);
+        w.settle();
+        assert_eq!(w.waits(), ["1: exited (0); next run in 3600 s"]);
+    }
+    let rollout = w.service("web").rollout.clone().unwrap();
+    assert_eq!((rollout.status_text(), rollout.failures_by_slot.len()), ("completed", 0));
 }
 
 #[test]
@@ -63,6 +83,8 @@ fn the_restart_policy_decides_which_tasks_restart() {
     let table = [
         (RestartCondition::Any, 0, None),
         (RestartCondition::Any, 1, None),
+        (RestartCondition::UnlessCompleted, 1, None),
+        (RestartCondition::UnlessCompleted, 0, Some("1: completed")),
         (RestartCondition::OnFailure, 1, None),
         (RestartCondition::OnFailure, 0, Some("1: completed")),
         (RestartCondition::Never, 0, Some("1: completed")),

@@ -103,7 +103,10 @@ fn slots_between(state: &State, service: &Service) -> BTreeSet<Slot> {
 fn exceeds_parallelism(state: &State, service: &Service, changes: &[Change]) -> Violation {
     let spec = service.spec();
     // Tasks that end by themselves are replaced without a limit.
-    let stays = spec.restart_condition() == RestartCondition::Any;
+    let stays = matches!(
+        spec.restart_condition(),
+        RestartCondition::Any | RestartCondition::UnlessCompleted
+    );
     if spec.mode.is_job() || !stays || service.rollout.is_none() {
         return None;
     }
