@@ -2,7 +2,7 @@
 
 use crate::agent::Backoff;
 use crate::hooks;
-use crate::task::{ImageStatus, StartKind, exponential_delay, is_local_only};
+use crate::task::{ImageStatus, StartKind, exponential_delay};
 use crate::{Action, ActionKind, ActionResult, ActionTarget, Agent, Container, Event, Output};
 use model::{PullPolicy, TaskId, Time};
 
@@ -115,22 +115,26 @@ impl Agent {
             if create.pre_start_step.is_some() { record.pre_start_image } else { record.image };
         let image = &create.spec.container.image;
         let shown = &image.reference;
-        if image.pull == PullPolicy::Never {
-            let reason =
-                format!("image {shown} not found on this node, and its pull policy is never");
-            self.give_up(now, action, reason, out);
-        } else if is_local_only(image) {
-            let reason = format!(
-                "image {shown} not found on this node or in a registry; load it on every node: clusterctl image load FILE"
-            );
-            self.give_up(now, action, reason, out);
-        } else {
+        if image.may_be_pulled() {
             self.set_image_status(action, ImageStatus::Missing);
             if known == ImageStatus::Pulled {
                 let reason = format!("image {shown} disappeared after it was pulled");
                 self.retry_later(now, action, reason, out);
             }
+            return;
         }
+        let reason = if image.pull == PullPolicy::Never {
+            format!("image {shown} not found on this node, and its pull policy is never")
+        } else {
+            format!(
+                "image {shown} not found on this node or in a registry; load it on every node: clusterctl image load FILE"
+            )
+        };
+        // The leader asks the node of a preparing task for its images. It then sends the image or moves the replica.
+        if let Some(record) = self.tasks.get_mut(&create.task) {
+            record.set_preparing();
+        }
+        self.retry_later(now, action, reason, out);
     }
 
     /// Handles a temporary failure: retries after a growing delay, and gives up after a number of attempts if

@@ -119,8 +119,7 @@ fn aliases(assignment: &Assignment, replica: String) -> Vec<String> {
 
 /// Returns the image to run, as resolved by the deploy, so that all replicas run the same one.
 pub(crate) fn image(assignment: &Assignment) -> String {
-    let image = &assignment.spec.container.image;
-    image.resolved.clone().unwrap_or_else(|| image.reference.clone())
+    assignment.spec.container.image.identifier().to_owned()
 }
 
 /// Returns the engine's name for a project's volume.

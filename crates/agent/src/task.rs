@@ -11,7 +11,7 @@ use crate::{
 };
 use model::limits::DNS_TTL;
 use model::{
-    Assignment, DesiredState, Image, PortMode, PullPolicy, RestartCondition, RestartPolicy, Slot,
+    Assignment, DesiredState, PortMode, PullPolicy, RestartCondition, RestartPolicy, Slot,
     TaskState, TaskStatus, Time,
 };
 use std::time::Duration;
@@ -443,11 +443,6 @@ impl TaskRecord {
             restarts_in_place: self.restarts_in_place,
         }
     }
-}
-
-/// Returns true if the image exists in no registry, so that it cannot be pulled.
-pub(crate) fn is_local_only(image: &Image) -> bool {
-    image.resolved.as_ref().is_some_and(|r| r.starts_with("sha256:"))
 }
 
 /// Returns `first` doubled `times` times, but at most `max`.

@@ -33,6 +33,8 @@ const SCHEDULES: u32 = 4;
 pub(crate) const REBALANCING: u32 = 4;
 /// Adds [`RestartCondition::UnlessCompleted`].
 const COMPLETION_BY_DEFAULT: u32 = 4;
+/// Adds the record of the nodes that hold an image.
+const LOCAL_IMAGES: u32 = 4;
 
 impl Command {
     /// The lowest feature level that supports this command.
@@ -65,6 +67,7 @@ impl Command {
             Self::ReportCopies(_) => BUNDLES,
             Self::ChangeVolume(_) => VOLUME_IDENTITY,
             Self::Restart(_) | Self::RunJob(_) => SCHEDULES,
+            Self::RecordImages(_) => LOCAL_IMAGES,
             Self::Rebalance(_) => REBALANCING,
             Self::Plan(changes) => changes.iter().map(level_of_change).max().unwrap_or(FIRST),
             Self::Deploy(deploy) => level_of(deploy),
@@ -143,6 +146,11 @@ impl ProjectSpec {
 }
 
 impl State {
+    /// Whether all nodes can record and copy images that no registry has.
+    pub fn tracks_images(&self) -> bool {
+        self.feature_level >= LOCAL_IMAGES
+    }
+
     /// Returns a refusal if some nodes run a release that does not support the command.
     pub fn unsupported_by_nodes(&self, command: &Command) -> Option<Refusal> {
         let needed = command.level();

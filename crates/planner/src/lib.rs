@@ -16,6 +16,7 @@
 //! - `dependencies`: which services must start first?
 //! - `colocation`: which tasks must share a node?
 //! - `working_copies`: do writable files of the project tie a service to a node?
+//! - `images`: which nodes have the images that no registry has, and which get a copy?
 //! - `placement`: on which node?
 //! - `volumes`: which volumes need another home, and which changes would separate a service from its data?
 //! - `rebalancing`: which replica moves to a less crowded node?
@@ -36,6 +37,7 @@ mod context;
 mod dependencies;
 mod draft;
 mod garbage_collection;
+mod images;
 mod job_runs;
 mod jobs;
 mod node_losses;
@@ -59,6 +61,7 @@ pub use certificates::{
 };
 use context::Context;
 use draft::PlanDraft;
+pub use images::{ImageCopy, image_checks, image_copies};
 use model::{Change, NodeId, Service, ServiceId, Slot, State, Time};
 pub use node_losses::{NodeLoss, NodeLossReport, Problem, simulate_node_losses};
 pub use reason::{Reason, Rejection, RejectionCount};

@@ -61,6 +61,11 @@ pub enum Problem {
     },
     /// The only copy of volumes would be gone. Lists those that no waiting service names already.
     Data(Vec<model::VolumeKey>),
+    /// The only copy of an image that no registry has would be gone.
+    OnlyImageCopy {
+        /// The image's name in the Compose file.
+        image: String,
+    },
     /// A service would be missing replicas.
     Service {
         /// The service, such as `shop/web`.
@@ -82,6 +87,8 @@ pub fn simulate_node_losses(state: &State, now: Time, settings: &Settings) -> No
     let present = state.nodes.values().filter(|n| n.readiness != Readiness::Lost);
     let loss = |node: &model::Node| {
         let mut problems: Vec<Problem> = quorum_problem(state, node.id).into_iter().collect();
+        let images = crate::images::only_copies(state, node.id).into_iter();
+        problems.extend(images.map(|image| Problem::OnlyImageCopy { image: image.to_owned() }));
         let mut copy = baseline.clone();
         mark_lost(&mut copy, now, node.id);
         let (_, last_plan) = run_until_stable(&mut copy, now, &settings);
@@ -130,7 +137,12 @@ fn service_problems(
     let problem = |(id, (count, reason)): (ServiceId, (usize, Reason))| {
         let more = count.saturating_sub(anyway.get(&id).map_or(0, |(n, _)| *n));
         let name = state.services.get(&id)?.full_name();
-        (more > 0).then_some(Problem::Service { name, missing_replicas: more, reason })
+        // The loss of the image is a problem of its own, and another node's copy would arrive by itself.
+        (more > 0 && !reason.is_missing_image()).then_some(Problem::Service {
+            name,
+            missing_replicas: more,
+            reason,
+        })
     };
     missing_replicas(state, plan).into_iter().filter_map(problem).collect()
 }
@@ -253,6 +265,7 @@ impl fmt::Display for Problem {
                 let noun = if names.len() == 1 { "volume" } else { "volumes" };
                 write!(f, "it holds the only copy of {noun} {}", names.join(", "))
             }
+            Self::OnlyImageCopy { image } => write!(f, "it holds the only copy of image {image}"),
             Self::Service { name, missing_replicas, reason } => {
                 if *missing_replicas > 1 {
                     write!(f, "{missing_replicas} replicas of ")?;

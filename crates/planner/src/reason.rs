@@ -188,6 +188,13 @@ pub enum Rejection {
     },
     /// The cluster's address pool has no subnet left for the node.
     AddressPoolExhausted,
+    /// The node lacks an image that it cannot pull.
+    ImageMissing {
+        /// The image's name in the Compose file.
+        image: Arc<str>,
+        /// Another node has the image, so the cluster copies it.
+        has_source: bool,
+    },
 }
 
 impl Rejection {
@@ -219,6 +226,14 @@ impl Rejection {
             Self::DiskPressure => format!("low disk space{on}"),
             Self::TaskLimit { max } => format!("limit of {max} tasks reached{on}"),
             Self::AddressPoolExhausted => format!("address pool exhausted{on}"),
+            Self::ImageMissing { image, has_source: true } => {
+                format!("image {image} missing{on} (to be copied from another node)")
+            }
+            Self::ImageMissing { image, has_source: false } => {
+                format!(
+                    "image {image} missing{on} (no copy is left; load one with `clusterctl image load FILE`)"
+                )
+            }
         }
     }
 
@@ -247,6 +262,20 @@ impl Rejection {
 }
 
 impl Reason {
+    /// Returns true if a node would accept the replica if it had the image.
+    pub(crate) fn is_missing_image(&self) -> bool {
+        let lacks = |rejection: &Rejection| matches!(rejection, Rejection::ImageMissing { .. });
+        match self {
+            Self::NoSuitableNode(rejections) | Self::NoSuitableNodeForGroup { rejections, .. } => {
+                rejections.iter().any(|count| lacks(&count.rejection))
+            }
+            Self::FixedNodeRejected { rejection, .. }
+            | Self::VolumeNodeRejected { rejection, .. }
+            | Self::ColocatedNodeRejected { rejection, .. } => lacks(rejection),
+            _ => false,
+        }
+    }
+
     /// Returns true if the replica has done its work, for good or until its next run.
     pub fn is_success(&self) -> bool {
         matches!(self, Self::Completed | Self::NextRun { .. })

@@ -34,6 +34,7 @@ pub(crate) fn plan_service(ctx: &Context<'_>, index: usize, draft: &mut PlanDraf
     for (tasks, cause) in &desired.surplus {
         stop_slot(svc, tasks, cause, draft);
     }
+    crate::images::stop_tasks_without_image(ctx, svc, draft);
     if let Some(run) = &svc.service.run {
         return job_runs::plan_run(ctx, index, run, desired, draft);
     }

@@ -67,6 +67,16 @@ fn only_missing_images_are_pulled() {
     rig.only(ActionKind::Start);
 }
 
+/// The task does not fail before its last attempt, so that the leader can send the image or move the replica.
+fn wait_in_vain_for_the_image(rig: &mut Rig) {
+    rig.end(ActionKind::Create, ActionResult::ImageMissing);
+    assert_eq!(rig.state(1), TaskState::Preparing);
+    for delay in [1_000, 2_000, 4_000, 8_000] {
+        rig.pass(delay);
+        rig.end(ActionKind::Create, ActionResult::ImageMissing);
+    }
+}
+
 #[test]
 fn pull_policies() {
     let mut always = spec();
@@ -77,7 +87,7 @@ fn pull_policies() {
     let mut never = spec();
     never.container.image.pull = PullPolicy::Never;
     let mut rig = Rig::ready(vec![with_spec(1, never)], vec![]);
-    rig.end(ActionKind::Create, ActionResult::ImageMissing);
+    wait_in_vain_for_the_image(&mut rig);
     assert_eq!(
         rig.state(1),
         failed("image app:1 not found on this node, and its pull policy is never")
@@ -87,7 +97,7 @@ fn pull_policies() {
     local.container.image.pull = PullPolicy::Always;
     local.container.image.resolved = Some("sha256:ab".into());
     let mut rig = Rig::ready(vec![with_spec(1, local)], vec![]);
-    rig.end(ActionKind::Create, ActionResult::ImageMissing);
+    wait_in_vain_for_the_image(&mut rig);
     assert!(matches!(rig.state(1), TaskState::Failed { reason } if reason.contains("image load")));
 }
 

@@ -639,6 +639,16 @@ pub struct ImageReply {
     pub registry_error: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SaveImageRequest {
+    #[prost(string, tag = "1")]
+    pub reference: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SaveImageReply {
+    #[prost(bytes = "vec", tag = "1")]
+    pub chunk: ::prost::alloc::vec::Vec<u8>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LoadImageRequest {
     #[prost(bytes = "vec", tag = "1")]
     pub chunk: ::prost::alloc::vec::Vec<u8>,
@@ -2118,6 +2128,31 @@ pub mod containers_client {
                 .insert(GrpcMethod::new("cluster.v1.Containers", "Paths"));
             self.inner.unary(req, path, codec).await
         }
+        /// Streams an image as an archive for LoadImage.
+        pub async fn save_image(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SaveImageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::SaveImageReply>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/cluster.v1.Containers/SaveImage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("cluster.v1.Containers", "SaveImage"));
+            self.inner.server_streaming(req, path, codec).await
+        }
         /// Checks the container network from this node.
         pub async fn examine(
             &mut self,
@@ -2240,6 +2275,17 @@ pub mod containers_server {
             &self,
             request: tonic::Request<super::PathsRequest>,
         ) -> std::result::Result<tonic::Response<super::PathsReply>, tonic::Status>;
+        /// Server streaming response type for the SaveImage method.
+        type SaveImageStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::SaveImageReply, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Streams an image as an archive for LoadImage.
+        async fn save_image(
+            &self,
+            request: tonic::Request<super::SaveImageRequest>,
+        ) -> std::result::Result<tonic::Response<Self::SaveImageStream>, tonic::Status>;
         /// Checks the container network from this node.
         async fn examine(
             &self,
@@ -2600,6 +2646,52 @@ pub mod containers_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/cluster.v1.Containers/SaveImage" => {
+                    #[allow(non_camel_case_types)]
+                    struct SaveImageSvc<T: Containers>(pub Arc<T>);
+                    impl<
+                        T: Containers,
+                    > tonic::server::ServerStreamingService<super::SaveImageRequest>
+                    for SaveImageSvc<T> {
+                        type Response = super::SaveImageReply;
+                        type ResponseStream = T::SaveImageStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SaveImageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Containers>::save_image(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SaveImageSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -65,6 +65,7 @@ pub(crate) async fn deploy(
         return Ok(v1::DeployReply { remarks, ..v1::DeployReply::default() });
     }
     volumes::deploy::adopt(manager, adoptions).await?;
+    crate::membership::images::locate(node, manager, &spec, &message.logins).await?;
     let seal =
         |(host, login): (String, Vec<u8>)| (host, manager.sealer.seal(&login, LOGIN_PURPOSE));
     let logins = message.logins.into_iter().map(seal).collect();
@@ -379,7 +380,7 @@ fn missing_copies(reference: &str, answers: &[Answer]) -> Option<String> {
         answers.iter().filter(|a| a.reply.id.is_empty()).map(|a| a.node.as_str()).collect();
     (!lack.is_empty()).then(|| {
         format!(
-            "image {reference} is in no registry and missing on {}; replicas cannot run there until you load it with `clusterctl image load FILE`",
+            "image {reference} is in no registry and missing on {}; replicas start there once it has been copied",
             lack.join(", ")
         )
     })

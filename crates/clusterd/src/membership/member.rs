@@ -199,6 +199,7 @@ fn start_managing_on(node: &Arc<NodeContext>, log: consensus::Log, key: ClusterK
     node.manager_tasks.spawn(super::autoscaling::run(Arc::clone(node), Arc::clone(&manager)));
     node.manager_tasks
         .spawn(super::large_bundles::follow_state(Arc::clone(node), Arc::clone(&manager)));
+    node.manager_tasks.spawn(super::images::distribute(Arc::clone(node), Arc::clone(&manager)));
     node.set_manager(Some(manager));
 }
 

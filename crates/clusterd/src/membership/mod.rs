@@ -8,6 +8,7 @@ pub(crate) mod cleanup;
 pub(crate) mod exclusion;
 pub(crate) mod found;
 pub(crate) mod host;
+pub(crate) mod images;
 pub(crate) mod join;
 pub(crate) mod large_bundles;
 pub(crate) mod leave;

@@ -180,6 +180,25 @@ impl Containers for ContainersService {
         Ok(Response::new(reply))
     }
 
+    type SaveImageStream = Replies<v1::SaveImageReply>;
+
+    async fn save_image(
+        &self,
+        request: Request<v1::SaveImageRequest>,
+    ) -> Result<Response<Self::SaveImageStream>, Status> {
+        let node = self.authorize(&request)?;
+        let archive =
+            node.engine.export(&request.get_ref().reference).await.map_err(|f| engine_error(&f))?;
+        let replies = futures::StreamExt::flat_map(archive, |part| {
+            let reply = |chunk: &[u8]| Ok(v1::SaveImageReply { chunk: chunk.to_vec() });
+            tokio_stream::iter(match part {
+                Ok(bytes) => bytes.chunks(model::limits::CHUNK_BYTES).map(reply).collect(),
+                Err(failure) => vec![Err(engine_error(&failure))],
+            })
+        });
+        Ok(Response::new(Box::pin(replies)))
+    }
+
     async fn load_image(
         &self,
         request: Request<Streaming<v1::LoadImageRequest>>,

@@ -86,6 +86,7 @@ const ROLES: [(Access, &[&str]); 6] = [
             "Containers/Exec",
             "Containers/Image",
             "Containers/LoadImage",
+            "Containers/SaveImage",
             "Containers/Examine",
         ],
     ),

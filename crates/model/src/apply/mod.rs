@@ -9,6 +9,7 @@ mod certificates;
 mod contents;
 mod dependencies;
 mod folders;
+mod images;
 mod networks;
 mod nodes;
 mod one_offs;
@@ -73,6 +74,7 @@ impl State {
             Command::Report(c) => self.report(now, c),
             Command::ReportCopies(c) => Ok(self.report_copies(now, c)),
             Command::SetReadiness(c) => Ok(self.set_readiness(now, c)),
+            Command::RecordImages(c) => Ok(self.record_images(now, c)),
             Command::Plan(c) => Ok(self.apply_plan(now, c)),
             Command::Autoscale(c) => Ok(self.autoscale(now, c)),
             Command::ResumeAutoscaling(c) => self.resume_autoscaling(now, c),

@@ -57,6 +57,8 @@ pub enum Command {
     /// The leader's failure detector changes the readiness of nodes.
     #[serde(rename = "Judge")]
     SetReadiness(Vec<ReadinessUpdate>),
+    /// A manager has asked nodes for images that they cannot pull.
+    RecordImages(Vec<crate::ImagePresence>),
     /// The planner's changes.
     Plan(Vec<Change>),
     /// The leader's autoscaler changes the size of services.
@@ -470,6 +472,8 @@ pub enum Cause {
     ConstraintNotMet(NodeId),
     /// A container has changed files of the service on this other node.
     FilesChangedOn(NodeId),
+    /// The task's node lacks an image that it cannot pull.
+    ImageMissing,
     /// A roll-out replaces an older generation.
     Update {
         /// The new generation.
@@ -501,6 +505,7 @@ impl fmt::Display for Cause {
             Self::NodeDrained(n) => write!(f, "node {n} is being drained"),
             Self::ConstraintNotMet(n) => write!(f, "node {n} no longer satisfies the constraints"),
             Self::FilesChangedOn(n) => write!(f, "node {n} has the changed files"),
+            Self::ImageMissing => f.write_str("the node lacks the image"),
             Self::Update { generation } => write!(f, "update to generation {generation}"),
             Self::DependencyUpdated(service) => {
                 write!(f, "dependency {service} was updated")

@@ -6,6 +6,7 @@
 mod certificates;
 mod content;
 mod folder;
+mod image;
 mod job_run;
 mod node;
 mod rebalancing;
@@ -17,6 +18,7 @@ mod volume_origin;
 pub use certificates::*;
 pub use content::*;
 pub use folder::*;
+pub use image::*;
 pub use job_run::*;
 pub use node::*;
 pub use rebalancing::*;
@@ -96,6 +98,9 @@ pub struct State {
     pub rebalancing: Rebalancing,
     /// Volumes that are assigned to a node.
     pub volumes: OrdMap<VolumeKey, Volume>,
+    /// Images that nodes cannot pull, by [`crate::Image::identifier`].
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub local_images: OrdMap<String, LocalImage>,
     /// Content of secrets and configs, kept while a spec or an external secret or config refers to it.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub contents: OrdMap<ContentId, Content>,

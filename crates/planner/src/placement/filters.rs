@@ -24,9 +24,10 @@ const PINNED_NODE_FILTERS: [NodeFilter; 5] =
 /// Rejects the node at an index for one service, or accepts it.
 type ServiceFilter = fn(&Request<'_, '_>, &Capacity<'_>, usize) -> Option<Rejection>;
 
-/// Filters that depend on the service, whatever the slot.
-const SERVICE_FILTERS: [ServiceFilter; 7] =
-    [constraint, max_replicas, host_port, cpus, memory, task_limit, no_addresses];
+/// Filters that depend on the service, whatever the slot. The image comes last, so that a node rejected for it
+/// lacks nothing else.
+const SERVICE_FILTERS: [ServiceFilter; 8] =
+    [constraint, max_replicas, host_port, cpus, memory, task_limit, no_addresses, image];
 
 /// Returns why a node accepts no task that could run elsewhere.
 pub(crate) fn node_rejection(ctx: &Context<'_>, node: &Node) -> Option<Rejection> {
@@ -92,6 +93,9 @@ pub(crate) fn group_rejection(
         let taken = |p: &&model::Port| node_free.ports.contains(&(p.published, p.protocol));
         if let Some(port) = svc.spec.host_ports().find(taken) {
             return Some(Rejection::PortInUse { port: port.published });
+        }
+        if let Some(rejection) = crate::images::rejection(ctx.state, svc.spec, on.id) {
+            return Some(rejection);
         }
         needed += svc.spec.resources.reserved_memory;
         cpus += svc.spec.resources.reserved_milli_cpus;
@@ -196,6 +200,13 @@ fn no_addresses(request: &Request<'_, '_>, _: &Capacity<'_>, node: usize) -> Opt
         .copied()
         .unwrap_or_default()
         .then_some(Rejection::AddressPoolExhausted)
+}
+
+fn image(request: &Request<'_, '_>, capacity: &Capacity<'_>, node: usize) -> Option<Rejection> {
+    if request.state.local_images.is_empty() {
+        return None;
+    }
+    crate::images::rejection(request.state, request.svc.spec, capacity.nodes[node].id)
 }
 
 pub(crate) fn satisfies_constraints(node: &Node, spec: &ServiceSpec) -> bool {

@@ -7,13 +7,14 @@ use crate::context::{Context, ServiceEntry, TaskEntry};
 use crate::draft::PendingPlacement;
 use crate::restart::{MAX_FAILURES_PER_NODE, failed_attempts};
 use crate::task_health::unreachable_cause;
-use model::{Node, SlotRecord};
+use model::{Node, SlotRecord, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The placement request of one service. Vectors are indexed by node.
 pub(crate) struct Request<'r, 'a> {
     pub(crate) svc: &'r ServiceEntry<'a>,
+    pub(crate) state: &'a State,
     pub(crate) nodes: &'r [&'a Node],
     /// Memory in bytes that one more task is expected to use.
     pub(crate) expected_memory: u64,
@@ -46,6 +47,7 @@ impl<'r, 'a> Request<'r, 'a> {
         let svc = &ctx.services[service];
         let mut request = Self {
             svc,
+            state: ctx.state,
             nodes: &ctx.nodes,
             expected_memory: capacity.expected_memory[service],
             constraint_texts: svc.spec.placement.constraints.iter().map(constraint_text).collect(),

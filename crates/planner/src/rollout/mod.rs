@@ -282,16 +282,18 @@ fn restart_obstacle(
     let mut together =
         std::iter::once(svc).chain(svc.colocated.iter().map(|other| &ctx.services[*other]));
     let at_home = !global && together.any(|member| placement::has_volume_on(ctx, member, node.id));
+    let lacks_image = |node: &Node| crate::images::rejection(ctx.state, svc.spec, node.id);
     let opens = |node: &&Node| {
         placement::satisfies_constraints(node, svc.spec)
             && placement::node_rejection(ctx, node).is_none()
+            && lacks_image(node).is_none()
     };
     let rejection = if global || at_home || !svc.bases.is_empty() {
-        placement::pinned_rejection(ctx, node, at_home)?
+        placement::pinned_rejection(ctx, node, at_home).or_else(|| lacks_image(node))?
     } else if ctx.nodes.iter().any(opens) {
         return None;
     } else {
-        placement::node_rejection(ctx, node)?
+        placement::node_rejection(ctx, node).or_else(|| lacks_image(node))?
     };
     Some(Reason::FixedNodeRejected { node: node.name.clone(), rejection })
 }

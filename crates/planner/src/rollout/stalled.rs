@@ -2,7 +2,8 @@
 //! starting. After `Settings::standstill`, the update policy's failure action applies.
 //!
 //! If only lost nodes cause the wait, the rollout keeps waiting: the previous release would wait just as
-//! long. With `failure_action: continue` a rollout never fails this way.
+//! long. It also keeps waiting for an image, whose absence says nothing about the release. With
+//! `failure_action: continue` a rollout never fails this way.
 
 use crate::context::{Context, ServiceEntry};
 use crate::draft::PlanDraft;
@@ -82,6 +83,7 @@ fn is_stalled(
 ) -> bool {
     if tasks_in_slot(svc, waiting.slot).is_empty()
         || policy::tolerates_failure(svc, waiting.slot, false)
+        || waiting.reason.is_missing_image()
     {
         return false;
     }

@@ -6,6 +6,7 @@ mod autoscale;
 mod certificates;
 mod colocation;
 mod dependencies;
+mod images;
 mod jobs;
 mod mesh;
 mod node_losses;
