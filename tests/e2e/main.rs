@@ -16,6 +16,7 @@ mod clients;
 mod cluster;
 mod daemon_faults;
 mod debian_packages;
+mod deployments;
 mod engine_faults;
 mod fake_images;
 mod grpc;
@@ -117,6 +118,14 @@ fn feature_tests(shared: &SharedCluster) -> Vec<Trial> {
         shared.test("attack_13_host_access_is_refused", refusals::attack_13_host_access),
         shared
             .test("fault_34_published_ports_have_one_service", refusals::fault_34_published_ports),
+        shared.test(
+            "one_off_services_complete_and_orphans_stay",
+            deployments::one_off_services_complete_and_orphans_stay,
+        ),
+        shared.test(
+            "an_image_on_one_node_reaches_the_others",
+            deployments::an_image_on_one_node_reaches_the_others,
+        ),
         shared.test("deploy_rejects_invalid_files", refusals::unknown_keys),
         shared.test("attack_11_unfolding_file_is_refused", refusals::attack_11_unfolding_file),
         shared.test("attack_26_two_admins_racing", refusals::attack_26_two_admins),

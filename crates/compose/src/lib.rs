@@ -40,6 +40,7 @@ mod sources;
 mod yaml;
 
 pub use canonical::canonical;
+pub use canonical::changes::{SettingChange, changed_settings};
 pub use diagnostics::key_report::{Finding, KeyReport, KeyStatus};
 pub use diagnostics::{Diagnostic, Diagnostics, Severity, render};
 pub use keys::{KeyRule, key_rules};

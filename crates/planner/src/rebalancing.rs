@@ -93,7 +93,10 @@ fn is_movable(ctx: &Context<'_>, svc: &ServiceEntry<'_>) -> bool {
         svc.tasks.iter().filter(|e| !matches!(e.stage, Stage::Stable | Stage::Ended));
     matches!(spec.mode, ServiceMode::Replicated { .. })
         && !service.removing
-        && spec.restart_condition() == RestartCondition::Any
+        && matches!(
+            spec.restart_condition(),
+            RestartCondition::Any | RestartCondition::UnlessCompleted
+        )
         && spec.volumes().next().is_none()
         && service.rollout.as_ref().is_none_or(|r| r.phase == RolloutPhase::Completed)
         && !changing.any(is_reachable)

@@ -3263,6 +3263,9 @@ pub struct ServicesReply {
     pub projects: ::prost::alloc::vec::Vec<ProjectSummary>,
     #[prost(message, repeated, tag = "110")]
     pub folders: ::prost::alloc::vec::Vec<FolderSummary>,
+    /// This manager honours `DeployRequest.keep_orphans`.
+    #[prost(bool, tag = "120")]
+    pub can_keep_orphans: bool,
 }
 /// A writable file or folder of a project, or a folder that stays on one node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3792,6 +3795,9 @@ pub struct DeployRequest {
     /// A service without a restart policy is complete when it exits with code 0. Otherwise it is always restarted.
     #[prost(bool, tag = "120")]
     pub complete_by_default: bool,
+    /// Keep deployed services that the document lacks. Otherwise they are removed.
+    #[prost(bool, tag = "121")]
+    pub keep_orphans: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MountedSource {
@@ -3936,6 +3942,33 @@ pub struct DeployReply {
     /// If not empty, nothing was deployed: the client must repeat the request with the content of these bundles.
     #[prost(string, repeated, tag = "110")]
     pub needed_bundles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Absent in the reply of a manager that compares no services.
+    #[prost(message, optional, tag = "120")]
+    pub changes: ::core::option::Option<DeployChanges>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeployChanges {
+    /// Existing services whose settings change.
+    #[prost(message, repeated, tag = "1")]
+    pub updated: ::prost::alloc::vec::Vec<ServiceChange>,
+    #[prost(string, repeated, tag = "2")]
+    pub removed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServiceChange {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub settings: ::prost::alloc::vec::Vec<SettingChange>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SettingChange {
+    /// The key in the Compose file, such as `environment.PORT`, or a secret or config, such as `secret db`.
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// The change, for people. It contains no confidential value.
+    #[prost(string, tag = "2")]
+    pub description: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Scaled {

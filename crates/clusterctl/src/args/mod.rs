@@ -226,7 +226,7 @@ pub(crate) struct Deploy {
     /// Wait even with -d
     #[arg(long, hide = true)]
     pub(crate) wait: bool,
-    /// Remove services that are not in the Compose file, even if the project name comes from the folder
+    /// Remove services that are not in the Compose file
     #[arg(long)]
     pub(crate) remove_orphans: bool,
     /// Show the changes without making them

@@ -3,9 +3,8 @@
 
 use crate::args::Deploy;
 use crate::commands::check::{report_diagnostics, restricted_keys};
-use crate::commands::scale::describe_scaling;
 use crate::commands::shipping::{Shipment, deployed_folders};
-use crate::commands::{build, policy};
+use crate::commands::{build, deploy_changes, policy};
 use crate::connection::retry;
 use crate::connection::session::{ProjectState, Session};
 use crate::failure::Failure;
@@ -13,9 +12,9 @@ use crate::output::{json, text};
 use crate::project::{self, Rejected, Sources, registry_logins};
 use crate::wait::{Goal, wait_for};
 use api::v1::node_summary::Availability;
-use api::v1::{DeployReply, DeployRequest, GivenContent, NodeSummary, ServiceSummary};
+use api::v1::{DeployChanges, DeployReply, DeployRequest, GivenContent, NodeSummary};
 use compose::{Build, Loaded};
-use model::{ProjectSpec, RestartCondition, ServiceMode, ServiceSpec};
+use model::{ProjectSpec, RestartCondition, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -35,10 +34,12 @@ pub(crate) async fn run(session: &Session, args: Deploy) -> Result<(), Failure> 
     report_keys(session, &loaded);
     let credentials = registry_credentials(session, &args, &loaded.spec)?;
     project::refuse_second_name(&loaded, &services.services)?;
+    let can_keep_orphans = services.can_keep_orphans;
     let mut project = ProjectState::new(loaded.spec.name.to_string(), services);
-    let orphans = orphans(&loaded.spec, &project.services);
-    if !(orphans.is_empty() || loaded.has_explicit_name || args.remove_orphans || args.dry_run) {
-        return Err(would_remove(&project.name, &orphans));
+    let orphans = deploy_changes::orphans(&loaded.spec, &project.services);
+    let keeps_orphans = !orphans.is_empty() && !args.remove_orphans;
+    if keeps_orphans {
+        report_orphans(session, &args, &loaded, &orphans, can_keep_orphans)?;
     }
     if !args.dry_run && !session.connection.is_local() {
         let shipment = Shipment::new(&loaded, sources.allow_host)?;
@@ -49,7 +50,15 @@ pub(crate) async fn run(session: &Session, args: Deploy) -> Result<(), Failure> 
         // The cluster cannot resolve images that do not exist yet.
         let names = text::escape(&unnamed.join(", "));
         session.output.info(&format!("images to build first: {names}"));
-        DeployReply::default()
+        match deployed_images(&project, &unnamed) {
+            Some(images) => {
+                sources.built = images;
+                loaded = load(session, &sources)?;
+                deploy_building_missing_images(session, &args, &loaded, &mut project, &credentials)
+                    .await?
+            }
+            None => DeployReply::default(),
+        }
     } else {
         // An image with a name may come from a registry.
         let is_due = |build: &&Build| args.build || build.on_every_deploy || build.image.is_none();
@@ -63,18 +72,12 @@ pub(crate) async fn run(session: &Session, args: Deploy) -> Result<(), Failure> 
         deploy_building_missing_images(session, &args, &loaded, &mut project, &credentials).await?
     };
     reply.remarks.iter().for_each(|remark| session.output.warn(&text::escape(remark)));
-    let lines = if args.dry_run {
-        preview(&loaded.spec, &project.services)
-    } else {
-        describe_changes(&project, &reply, &orphans)
-    };
-    for line in &lines {
-        session.output.info(line);
-    }
+    report_changes(session, &args, &loaded.spec, &project, &reply);
     let waits = (args.wait || !args.detach) && !args.dry_run;
     if waits {
         let title = format!("Deploying {}", project.name);
-        wait_for(session, &title, &goal(&loaded.spec, &reply, project.release + 1)).await?;
+        let goal = goal(&loaded.spec, &reply, project.release + 1, keeps_orphans);
+        wait_for(session, &title, &goal).await?;
     }
     if session.output.json {
         return session.output.print_json(&json::deployed(&project.name, &reply, args.dry_run));
@@ -87,25 +90,78 @@ pub(crate) async fn run(session: &Session, args: Deploy) -> Result<(), Failure> 
     Ok(())
 }
 
-/// Returns deployed services that the Compose file does not contain.
-fn orphans(spec: &ProjectSpec, deployed: &[ServiceSummary]) -> Vec<String> {
-    let is_orphan = |s: &&ServiceSummary| {
-        !s.removed && !s.one_off && !spec.services.keys().any(|name| name.as_str() == s.name)
+/// Warns about deployed services that the Compose file lacks. Fails if the manager cannot keep them, or if the project's
+/// name comes from the folder only: another project in a folder of the same name may be deployed by mistake.
+fn report_orphans(
+    session: &Session,
+    args: &Deploy,
+    loaded: &Loaded,
+    orphans: &[String],
+    can_keep: bool,
+) -> Result<(), Failure> {
+    let project = &loaded.spec.name;
+    let names: Vec<String> = orphans.iter().map(|service| format!("{project}/{service}")).collect();
+    let names = text::escape(&names.join(", "));
+    let (problem, hint) = if !loaded.has_explicit_name {
+        (
+            format!("the project name {project} comes from the folder only"),
+            "if this is another project, set `name:` in its file or use -p NAME; otherwise add --remove-orphans, or name the project to keep them",
+        )
+    } else if !can_keep {
+        (
+            "this manager's version would remove them".to_owned(),
+            "upgrade the managers to keep them, or add --remove-orphans",
+        )
+    } else {
+        session.output.warn(&format!(
+            "keeping {names}: not in the Compose file; add --remove-orphans to remove"
+        ));
+        return Ok(());
     };
-    deployed.iter().filter(is_orphan).map(|s| s.name.clone()).collect()
+    let message = format!("the Compose file lacks deployed services ({names}), and {problem}");
+    if args.dry_run {
+        session.output.warn(&format!("a deployment would stop: {message}"));
+        return Ok(());
+    }
+    Err(Failure::error(message).hint(hint))
 }
 
-/// The error before removing services of a project whose name comes from the folder only. Another project in a folder
-/// of the same name may be deployed by mistake.
-fn would_remove(project: &str, orphans: &[String]) -> Failure {
-    let names: Vec<String> = orphans.iter().map(|service| format!("{project}/{service}")).collect();
-    let message = format!(
-        "this would remove {}, missing in the Compose file; the project name {project} comes from the folder only",
-        names.join(", ")
-    );
-    Failure::error(message).hint(
-        "if this is another project, set `name:` in its file or use -p NAME; otherwise add --remove-orphans",
-    )
+fn report_changes(
+    session: &Session,
+    args: &Deploy,
+    spec: &ProjectSpec,
+    project: &ProjectState,
+    reply: &DeployReply,
+) {
+    let mut reply = reply.clone();
+    let is_estimate = args.dry_run && reply.changes.is_none();
+    let mut changes = reply.changes.take().unwrap_or_else(|| {
+        let orphans = deploy_changes::orphans(spec, &project.services);
+        DeployChanges {
+            removed: if args.remove_orphans { orphans } else { Vec::new() },
+            updated: Vec::new(),
+        }
+    });
+    if is_estimate {
+        deploy_changes::estimate(spec, &project.services, &mut reply, &mut changes);
+    }
+    for line in deploy_changes::describe(project, &reply, &changes, args.dry_run) {
+        session.output.info(&line);
+    }
+    if args.dry_run {
+        let limit = if is_estimate { "; only images and replica counts were compared" } else { "" };
+        session.output.info(&format!("dry run: nothing was changed{limit}"));
+    }
+}
+
+/// Returns the images that these services run now, so that a dry run can compare their other settings. `None` if one of
+/// them is new.
+fn deployed_images(project: &ProjectState, services: &[&str]) -> Option<BTreeMap<String, String>> {
+    let image = |name: &&str| {
+        let service = project.services.iter().find(|s| s.name == *name && !s.removed)?;
+        Some((service.name.clone(), service.image.clone()))
+    };
+    services.iter().map(image).collect()
 }
 
 /// Deploys the project. Like Compose, builds the named images that are on no node and cannot be pulled.
@@ -224,6 +280,7 @@ async fn deploy(
         machine: api::machine_id(),
         missing_paths: shipment.missing_paths(),
         complete_by_default: true,
+        keep_orphans: !args.remove_orphans,
     };
     session.output.info("Resolving images");
     let mut reply = submit(session, project.stamp, &request).await?;
@@ -262,67 +319,14 @@ fn contents(loaded: &Loaded) -> Vec<GivenContent> {
     given.collect()
 }
 
-/// Describes the changes of a deployment, one line each.
-fn describe_changes(
-    project: &ProjectState,
-    reply: &DeployReply,
-    orphans: &[String],
-) -> Vec<String> {
-    let name = &project.name;
-    let scaled = reply.scaled.iter();
-    let mut lines: Vec<String> = scaled
-        .map(|scaled| format!("{}, as set in the Compose file", describe_scaling(name, scaled)))
-        .collect();
-    let existed = |service: &String| project.services.iter().any(|s| s.name == *service);
-    let outcome = |service| if existed(service) { "updated" } else { "created" };
-    lines
-        .extend(reply.changed.iter().map(|s| text::escape(&format!("{name}/{s}  {}", outcome(s)))));
-    lines.extend(
-        orphans
-            .iter()
-            .map(|s| text::escape(&format!("{name}/{s}  removed: not in the Compose file"))),
-    );
-    if lines.is_empty() {
-        lines.push(format!("{name}  unchanged"));
-    }
-    lines
-}
-
-/// Describes the changes that a deployment would make, as far as they are visible from here.
-fn preview(spec: &ProjectSpec, deployed: &[ServiceSummary]) -> Vec<String> {
-    let name = |service: &str| text::escape(&format!("{}/{service}", spec.name));
-    let mut lines = Vec::new();
-    for (service, desired) in &spec.services {
-        let full_name = name(service.as_str());
-        let current = deployed.iter().find(|s| s.name == service.as_str() && !s.removed);
-        let Some(current) = current else {
-            lines.push(format!("{full_name}  would be created"));
-            continue;
-        };
-        let (from, to) = (&current.image, &desired.container.image.reference);
-        if from != to {
-            lines.push(format!("{full_name}  image {} → {}", text::escape(from), text::escape(to)));
-        }
-        match desired.mode {
-            ServiceMode::Replicated { replicas: Some(to) } if to != current.wanted => {
-                lines.push(format!("{full_name}  {} → {to} replicas", current.wanted));
-            }
-            _ => {}
-        }
-    }
-    lines.extend(orphans(spec, deployed).iter().map(|s| format!("{}  would be removed", name(s))));
-    lines.push("dry run: nothing was changed; a deployment also updates services with other changed settings".into());
-    lines
-}
-
 /// Returns the goal of a deployment. `release` is the project's new release: the cluster accepts a deployment only if
-/// the project has not changed since it was read.
-fn goal(spec: &ProjectSpec, reply: &DeployReply, release: u64) -> Goal {
+/// the project has not changed since it was read. Orphans that it keeps are not part of the goal.
+fn goal(spec: &ProjectSpec, reply: &DeployReply, release: u64, keeps_orphans: bool) -> Goal {
     let may_exit = |service: &ServiceSpec| service.restart_condition() != RestartCondition::Any;
     let may_exit = spec.services.iter().filter(|(_, service)| may_exit(service));
     Goal::Deployed {
         project: spec.name.to_string(),
-        services: BTreeSet::new(),
+        services: spec.services.keys().filter(|_| keeps_orphans).map(ToString::to_string).collect(),
         may_exit: may_exit.map(|(name, _)| name.to_string()).collect(),
         min_index: reply.index,
         accept_rollback: false,
@@ -376,53 +380,6 @@ services:
 ";
 
     #[test]
-    fn changes_are_described() {
-        let project = ProjectState {
-            release: 1,
-            name: "shop".into(),
-            generation: 1,
-            stamp: 0,
-            services: vec![ServiceSummary { name: "api".into(), ..ServiceSummary::default() }],
-        };
-        let reply = DeployReply {
-            scaled: vec![api::v1::Scaled { service: "web".into(), from: 4, to: 2 }],
-            changed: vec!["api".into(), "db".into()],
-            ..DeployReply::default()
-        };
-        let lines = [
-            "shop/web  4 → 2 replicas, as set in the Compose file",
-            "shop/api  updated",
-            "shop/db  created",
-            "shop/old  removed: not in the Compose file",
-        ];
-        assert_eq!(describe_changes(&project, &reply, &["old".into()]), lines);
-        let unchanged = describe_changes(&project, &DeployReply::default(), &[]);
-        assert_eq!(unchanged, ["shop  unchanged"]);
-    }
-
-    #[test]
-    fn a_dry_run_describes_the_expected_changes() {
-        let service = |name: &str, wanted, image: &str| ServiceSummary {
-            name: name.into(),
-            wanted,
-            image: image.into(),
-            ..ServiceSummary::default()
-        };
-        let now = [service("web", 4, "nginx"), service("api", 1, "old"), service("gone", 1, "x")];
-        let lines = preview(&loaded(SHOP), &now);
-        assert_eq!(
-            lines[..5],
-            [
-                "shop/api  image old → nginx",
-                "shop/db  would be created",
-                "shop/job  would be created",
-                "shop/web  4 → 2 replicas",
-                "shop/gone  would be removed"
-            ]
-        );
-    }
-
-    #[test]
     fn a_missing_image_that_can_be_built_is_reported_with_the_way_to_build_it() {
         let builds = [Build { image: Some("app:1".into()), ..Build::default() }];
         let hint = |image: &str| {
@@ -435,7 +392,8 @@ services:
 
     #[test]
     fn services_without_restarts_may_exit() {
-        let goal = goal(&loaded(SHOP), &DeployReply { index: 7, ..DeployReply::default() }, 3);
+        let goal =
+            goal(&loaded(SHOP), &DeployReply { index: 7, ..DeployReply::default() }, 3, false);
         let Goal::Deployed { may_exit, min_index, project, .. } = goal else { panic!() };
         assert_eq!(may_exit, ["api", "job", "web"].map(str::to_owned).into());
         assert_eq!((min_index, project.as_str()), (7, "shop"));

@@ -7,6 +7,7 @@ mod check;
 mod contents;
 mod context;
 mod deploy;
+mod deploy_changes;
 mod doctor;
 mod events;
 mod exec;

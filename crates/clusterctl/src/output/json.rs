@@ -126,7 +126,14 @@ pub(crate) fn scaled(s: &v1::Scaled) -> Value {
 }
 
 pub(crate) fn deployed(project: &str, r: &v1::DeployReply, dry_run: bool) -> Value {
+    let setting = |s: &v1::SettingChange| json!({"key": s.key, "description": s.description});
+    let service = |c: &v1::ServiceChange| json!({"service": c.service, "settings": list(&c.settings, setting)});
+    let changes = r
+        .changes
+        .as_ref()
+        .map(|c| json!({"updated": list(&c.updated, service), "removed": c.removed}));
     json!({
+        "changes": changes,
         "project": project, "index": r.index, "generation": r.generation, "dry_run": dry_run,
         "remarks": r.remarks, "changed": r.changed, "scaled": list(&r.scaled, scaled),
     })

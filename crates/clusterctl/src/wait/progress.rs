@@ -240,6 +240,7 @@ impl fmt::Display for Status {
             Self::Starting { node, state: State::Preparing } => {
                 write!(f, "Preparing (image, volumes) on {node}")
             }
+            Self::Starting { node, state: State::Stopping } => write!(f, "Stopping on {node}"),
             Self::Starting { node, .. } => write!(f, "Starting on {node}"),
             Self::Unhealthy { node } => write!(f, "Not healthy yet on {node}"),
             Self::OldRelease { node, healthy: true } => {

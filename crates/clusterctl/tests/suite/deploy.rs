@@ -201,7 +201,7 @@ fn a_dry_run_changes_nothing() {
     let ran = sandbox.run("deploy --dry-run");
     assert_eq!(ran.code, 0);
     assert!(fake.script(|s| s.deploys.iter().all(|d| d.dry_run)));
-    assert!(ran.stderr.contains("shop/api  image nginx → api\n"), "{ran:?}");
+    assert!(ran.stderr.contains("  image: nginx → api\n"), "{ran:?}");
 }
 
 #[test]
@@ -232,14 +232,38 @@ fn another_folder_of_the_same_name_removes_no_services() {
     std::fs::create_dir(sandbox.path("shop")).unwrap();
     sandbox.write("shop/compose.yml", "services: {web: {image: nginx}}\n");
     let ran = sandbox.run("deploy -d -f shop/compose.yml");
-    assert!(ran.code == 1 && ran.stderr.contains("would remove shop/api"), "{ran:?}");
+    assert!(ran.code == 1 && ran.stderr.contains("lacks deployed services (shop/api)"), "{ran:?}");
     assert!(fake.script(|s| s.deploys.is_empty()));
-    for words in ["-f shop/compose.yml up -d --remove-orphans", "-p shop up -d -f shop/compose.yml"]
-    {
-        let ran = sandbox.run(words);
-        let removed = ran.stderr.contains("shop/api  removed: not in the Compose file\n");
-        assert!(ran.code == 0 && removed, "{ran:?}");
-    }
+    let ran = sandbox.run("-f shop/compose.yml up -d --remove-orphans");
+    let removed = ran.stderr.contains("shop/api  removed: not in the Compose file\n");
+    assert!(ran.code == 0 && removed, "{ran:?}");
+    assert!(!fake.script(|s| s.deploys.remove(0)).keep_orphans);
+}
+
+#[test]
+fn services_that_the_file_lacks_are_kept_and_not_waited_for() {
+    let fake = FakeDaemon::new();
+    let sandbox = sandbox(&fake);
+    sandbox.write("docker-compose.yml", "name: shop\nservices: {web: {image: nginx}}\n");
+    fake.script(|s| s.replicas = vec![all()[..2].to_vec()]);
+    let ran = sandbox.run("deploy");
+    assert!(ran.code == 0 && ran.stderr.contains("warning: keeping shop/api"), "{ran:?}");
+    assert!(fake.script(|s| s.deploys.remove(0)).keep_orphans);
+    fake.script(|s| s.removes_orphans = true);
+    let ran = sandbox.run("deploy");
+    assert!(ran.code == 1 && ran.stderr.contains("upgrade the managers"), "{ran:?}");
+    assert!(fake.script(|s| s.deploys.is_empty()));
+}
+
+/// A container that crashes after a second is running whenever the cluster has just restarted it.
+#[test]
+fn a_replica_that_has_just_started_is_not_deployed_yet() {
+    let fake = FakeDaemon::new();
+    let sandbox = sandbox(&fake);
+    let young = all().into_iter().map(|replica| ReplicaSummary { age_ms: 100, ..replica });
+    fake.script(|s| s.replicas = vec![young.collect()]);
+    let ran = sandbox.run("deploy --timeout 1s");
+    assert!(ran.code == 1 && ran.stderr.contains("shop/web.1: Starting"), "{ran:?}");
 }
 
 #[test]

@@ -35,6 +35,8 @@ pub(crate) struct Script {
     pub(crate) deploy_reply: DeployReply,
     /// The project's release that reads show after a deployment.
     pub(crate) release_after_deploy: u64,
+    /// The manager is of release 0.1.0, which removes services that a Compose file lacks.
+    pub(crate) removes_orphans: bool,
     pub(crate) write_reply: WriteReply,
     pub(crate) read: ReadInfo,
     pub(crate) nodes: Vec<NodeSummary>,
@@ -149,6 +151,7 @@ impl Admin for FakeDaemon {
             services: step(&mut s.services),
             projects: s.projects.clone(),
             folders: Vec::new(),
+            can_keep_orphans: !s.removes_orphans,
         })))
     }
 

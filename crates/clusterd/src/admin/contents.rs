@@ -58,8 +58,6 @@ pub(super) async fn resolve_contents(
                     (uploaded, content)
                 }
                 Some(given) => seal_content(&manager.sealer, key.kind, &given.content)?,
-                // Only a dry run gets here without its bundles.
-                None if key.kind == ContentKind::Bundle => continue,
                 None => return Err(refused(ContentRefusal::NotSent(key.clone()))),
             },
         };

@@ -3,7 +3,7 @@
 
 use crate::admin::names::unresolved_names;
 use crate::admin::write::{propose, scaled};
-use crate::admin::{contents, folders, missing_paths, volumes};
+use crate::admin::{contents, deploy_changes, folders, missing_paths, volumes};
 use crate::manager_driver::ManagerDriver;
 use crate::manager_driver::sealed::LOGIN_PURPOSE;
 use crate::manager_driver::status::refusal_status;
@@ -34,7 +34,7 @@ pub(crate) async fn deploy(
     let (mut spec, powers) = compose::parse_with_privileges(&message.document)
         .map_err(|complaints| Status::invalid_argument(complaints.to_string()))?;
     spec.adapt_default_restart(manager.log.state().feature_level, !message.complete_by_default);
-    // `apply` checks this again. The early check saves resolving the images, and covers dry runs.
+    // `apply` checks this again. The early check saves resolving the images.
     let granted = manager.log.state().granted(&spec.name);
     let missing: BTreeSet<Privilege> =
         powers.iter().filter(|p| !p.is_granted_by(&granted)).cloned().collect();
@@ -44,7 +44,7 @@ pub(crate) async fn deploy(
     let mut remarks = Vec::new();
     let handlings = decide_folders(node, manager, &mut spec, &message, &mut remarks).await?;
     let needed_bundles = contents::needed_bundles(&handlings, &message.contents);
-    if !needed_bundles.is_empty() && !message.dry_run {
+    if !needed_bundles.is_empty() {
         return Ok(v1::DeployReply { needed_bundles, ..v1::DeployReply::default() });
     }
     let (image_remarks, missing_images) =
@@ -61,34 +61,51 @@ pub(crate) async fn deploy(
     remarks.extend(super::certificates::adapt_project(&manager.log.state(), &mut spec));
     let contents =
         contents::resolve_contents(node, manager, &mut spec, message.contents, &handlings).await?;
-    if message.dry_run {
-        return Ok(v1::DeployReply { remarks, ..v1::DeployReply::default() });
+    if !message.dry_run {
+        crate::membership::images::locate(node, manager, &spec, &message.logins).await?;
+        volumes::deploy::adopt(manager, adoptions).await?;
     }
-    volumes::deploy::adopt(manager, adoptions).await?;
-    crate::membership::images::locate(node, manager, &spec, &message.logins).await?;
     let seal =
         |(host, login): (String, Vec<u8>)| (host, manager.sealer.seal(&login, LOGIN_PURPOSE));
     let logins = message.logins.into_iter().map(seal).collect();
-    let (seen, grant) = (Some(message.seen), message.allow_host);
-    let command = Command::Deploy(Deploy {
+    let (seen, grant) = (Some(message.seen).filter(|_| !message.dry_run), message.allow_host);
+    let mut deploy = Deploy {
         spec,
         expected_generation: seen,
         logins,
         contents,
         privileges: powers,
         grant_privileges: grant,
-    });
-    let (index, outcome) = propose(manager, command, message.request).await?;
+    };
+    let state = manager.log.state();
+    if message.keep_orphans {
+        if state.projects.get(&deploy.spec.name).map_or(0, |p| p.generation) < message.seen {
+            return Err(Status::unavailable(
+                "this manager does not have the project's newest state",
+            ));
+        }
+        state.keep_orphans(&mut deploy);
+    }
+    let (project, command) = (deploy.spec.name.clone(), Command::Deploy(deploy));
+    let (expected, after) = deploy_changes::try_out(&state, &command);
+    let changes = Some(deploy_changes::compare(&state, &after, &project));
+    let (index, outcome) = match expected {
+        _ if !message.dry_run => propose(manager, command, message.request).await?,
+        Outcome::Refused(why) => return Err(refusal_status(&why)),
+        outcome => (0, outcome),
+    };
     let Outcome::Accepted { generation, scaled: counts, changed } = outcome else {
         return Err(Status::internal(format!("unexpected outcome {outcome:?}")));
     };
     let changed = changed.iter().map(ToString::to_string).collect();
+    let generation = if message.dry_run { 0 } else { generation };
     Ok(v1::DeployReply {
         index,
         generation,
         remarks,
         scaled: scaled(&counts),
         changed,
+        changes,
         ..v1::DeployReply::default()
     })
 }

@@ -6,6 +6,7 @@ pub(crate) mod backup;
 mod certificates;
 pub(crate) mod contents;
 mod deploy;
+mod deploy_changes;
 mod doctor;
 pub(crate) mod event_fields;
 mod folder_summary;
@@ -94,6 +95,7 @@ impl Admin for AdminService {
             services,
             projects,
             folders,
+            can_keep_orphans: true,
         }))
     }
 

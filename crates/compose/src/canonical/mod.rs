@@ -4,6 +4,7 @@
 //! Deployments send this document to the cluster, and reading it results in the same project. `$` is written
 //! as `$$`, so Docker Compose reads it the same way.
 
+pub(crate) mod changes;
 pub(crate) mod contents;
 pub(crate) mod engine;
 pub(crate) mod networks;

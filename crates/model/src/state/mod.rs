@@ -9,6 +9,7 @@ mod folder;
 mod image;
 mod job_run;
 mod node;
+mod orphans;
 mod rebalancing;
 mod rollout;
 mod service;

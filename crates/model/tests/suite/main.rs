@@ -14,6 +14,7 @@ mod mesh;
 mod networks;
 mod node_removal;
 mod one_offs;
+mod orphans;
 mod ports;
 mod privileges;
 mod recovery;
