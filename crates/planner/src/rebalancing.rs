@@ -98,6 +98,7 @@ fn is_movable(ctx: &Context<'_>, svc: &ServiceEntry<'_>) -> bool {
             RestartCondition::Any | RestartCondition::UnlessCompleted
         )
         && spec.volumes().next().is_none()
+        && spec.container.mounts.iter().all(|m| m.source != model::MountSource::Anonymous)
         && service.rollout.as_ref().is_none_or(|r| r.phase == RolloutPhase::Completed)
         && !changing.any(is_reachable)
         && svc.tasks.iter().filter(|e| e.is_stable()).count() == service.scale as usize

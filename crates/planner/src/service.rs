@@ -266,7 +266,7 @@ fn blocking_task(
     });
     of_slot
         .or_else(|| blocking_task_of_other_mode(ctx, svc, slot))
-        .or_else(|| volume_held_by_removed_service(ctx, svc))
+        .or_else(|| volume_held_by_removed_service(ctx, svc, slot))
 }
 
 /// Returns the reason if a task from before a change between global and replicated mode must end first.
@@ -291,7 +291,11 @@ fn blocking_task_of_other_mode(
 
 /// Returns the reason if a task of a removed service still writes to a volume of this service. This happens
 /// when a project is removed and deployed again.
-fn volume_held_by_removed_service(ctx: &Context<'_>, svc: &ServiceEntry<'_>) -> Option<Reason> {
+fn volume_held_by_removed_service(
+    ctx: &Context<'_>,
+    svc: &ServiceEntry<'_>,
+    slot: Slot,
+) -> Option<Reason> {
     if !svc.spec.is_stateful() {
         return None;
     }
@@ -301,7 +305,11 @@ fn volume_held_by_removed_service(ctx: &Context<'_>, svc: &ServiceEntry<'_>) -> 
         .filter(|o| o.service.removing && o.service.project == svc.service.project);
     removed.flat_map(|o| o.tasks.iter().map(move |e| (o, e))).find_map(|(o, entry)| {
         let mut written = o.spec_of(entry.task).writable_volumes();
+        // Two global services share a volume only on the same node.
+        let is_apart =
+            matches!((slot, entry.slot), (Slot::Node(own), Slot::Node(other)) if own != other);
         let shared = entry.task.holds_resources()
+            && !is_apart
             && !lost_its_volumes(ctx, o, entry)
             && tying_volume(ctx, o, entry).is_some()
             && written.any(|v| svc.spec.writable_volumes().any(|w| w == v));

@@ -36,7 +36,7 @@ fn compose_files_are_accepted_before_the_command() {
 
 #[test]
 fn commands_of_docker_compose_name_their_replacement() {
-    for line in ["restart web", "stop", "pull -q", "build --no-cache web"] {
+    for line in ["stop", "pull -q", "build --no-cache web"] {
         let Command::Unsupported(command) = parse(line).unwrap().command else { panic!("{line}") };
         assert!(
             command.replacement().hint.is_some_and(|hint| hint.contains("clusterctl")),

@@ -48,6 +48,7 @@ impl State {
         project.deployed_at = now.wall;
         project.source = Arc::from(deploy.spec.source.as_str());
         project.volumes = deploy.spec.volumes.iter().map(|(k, v)| (k.clone(), v.clone())).collect();
+        self.disown_external_volumes(deploy);
         project.privileges = deploy.privileges.iter().cloned().collect();
         project.networks = deploy.spec.networks.clone().into_iter().collect();
         project.external_networks = joined;

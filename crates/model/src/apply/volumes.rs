@@ -3,8 +3,8 @@
 use super::Now;
 use crate::feature_level::VOLUME_IDENTITY;
 use crate::{
-    Cause, ChangeVolume, Event, Mount, MountSource, NodeId, Outcome, Refusal, ServiceId, State,
-    TaskId, Volume, VolumeAction, VolumeEvent, VolumeKey, VolumeOrigin, VolumeRefusal,
+    Cause, ChangeVolume, Deploy, Event, Mount, MountSource, NodeId, Outcome, Refusal, ServiceId,
+    State, TaskId, Volume, VolumeAction, VolumeEvent, VolumeKey, VolumeOrigin, VolumeRefusal,
 };
 use imbl::OrdSet;
 
@@ -39,6 +39,7 @@ impl State {
                     let (volume, service) = (key.clone(), service.name.clone());
                     return Err(Refusal::Volume(VolumeRefusal::Mounted { volume, service }));
                 }
+                self.remove_runs_mounting(key);
                 (Volume { pending_deletion: true, ..known }, VolumeEvent::Removed)
             }
         };
@@ -47,6 +48,26 @@ impl State {
         self.retry_services_mounting(key);
         self.record_event(now, Event::VolumeChanged { volume: key.clone(), node, change: event });
         Ok(Outcome::Done)
+    }
+
+    /// Keeps `down --volumes` from deleting adopted volumes that the Compose file declares as external.
+    pub(super) fn disown_external_volumes(&mut self, deploy: &Deploy) {
+        for (volume, _) in deploy.spec.volumes.iter().filter(|(_, spec)| spec.external) {
+            let key = VolumeKey { project: deploy.spec.name.clone(), volume: volume.clone() };
+            let origin = self.volumes.get_mut(&key).and_then(|known| known.origin.as_mut());
+            if let Some(VolumeOrigin::Adopted { owned, .. }) = origin {
+                *owned = false;
+            }
+        }
+    }
+
+    /// Removes the ended runs of scheduled jobs whose containers still mount the volume.
+    fn remove_runs_mounting(&mut self, key: &VolumeKey) {
+        let runs = self.one_offs_of(&key.project).filter(|s| s.is_ended_run());
+        let runs = runs.filter(|s| s.spec().volumes().any(|v| *v == key.volume));
+        for id in runs.map(|s| s.id).collect::<Vec<_>>() {
+            self.mark_removing(id);
+        }
     }
 
     fn known_volume(&self, key: &VolumeKey) -> Result<&Volume, Refusal> {

@@ -93,7 +93,7 @@ impl State {
         key: &'a VolumeKey,
     ) -> impl Iterator<Item = &'a Service> {
         let of_project = self.services.values().filter(|s| s.project == key.project && !s.removing);
-        of_project.filter(|s| s.spec().volumes().any(|v| *v == key.volume))
+        of_project.filter(|s| !s.is_ended_run() && s.spec().volumes().any(|v| *v == key.volume))
     }
 
     /// Tasks on the volume's home that mount it and have not ended.
@@ -106,7 +106,7 @@ impl State {
     }
 
     /// Whether a volume may lose its home without losing data: it was never used, and no task that is about to use it
-    /// also mounts a volume with data.
+    /// also mounts a volume with data. Nor may a task be about to use a share, where its successor would be a second writer.
     pub fn may_be_released(&self, volume: &Volume) -> bool {
         let has_data = |task: &Task| {
             let spec = self.service_of(task).spec_at(task.generation);
@@ -115,6 +115,8 @@ impl State {
                 spec.volumes().map(|v| VolumeKey { project: project.clone(), volume: v.clone() });
             keys.filter_map(|key| self.volumes.get(&key)).any(|other| other.may_hold_data)
         };
-        volume.is_never_used() && !self.tasks_mounting(volume).any(has_data)
+        let is_plain = self.declared_volume(&volume.key).is_some_and(VolumeSpec::is_plain);
+        volume.is_never_used()
+            && self.tasks_mounting(volume).all(|task| is_plain && !has_data(task))
     }
 }

@@ -206,3 +206,34 @@ fn an_adopted_volume_is_mounted_by_its_name_and_deleted_only_if_owned() {
         );
     }
 }
+
+#[test]
+fn a_volume_that_becomes_external_is_no_longer_deleted() {
+    let mut log = log(ServiceMode::Replicated { replicas: None }, false);
+    change(
+        &mut log,
+        VolumeAction::Adopt { node: NodeId(2), engine_name: "old".into(), owned: true },
+    );
+    let mut deploy = crate::common::deploy("shop", &[]);
+    if let Command::Deploy(deploy) = &mut deploy {
+        deploy
+            .spec
+            .volumes
+            .insert(data().volume, VolumeSpec { external: true, ..VolumeSpec::default() });
+    }
+    log.apply(deploy);
+    log.apply(Command::Remove(Remove { project: data().project, volumes: true }));
+    assert_eq!(log.state.view_for(NodeId(2), &log.state.cluster_view()).adopted_to_delete, []);
+}
+
+#[test]
+fn a_share_that_a_task_may_have_opened_is_not_released() {
+    let mut log = log(ServiceMode::Replicated { replicas: None }, false);
+    home(&mut log, 2);
+    log.create("shop", "db", 1, 2).unwrap();
+    assert!(log.state.may_be_released(&log.state.volumes[&data()]));
+    log.state.projects[&data().project].volumes[&data().volume]
+        .options
+        .insert("type".into(), "nfs".into());
+    assert!(!log.state.may_be_released(&log.state.volumes[&data()]));
+}

@@ -20,17 +20,11 @@ pub(crate) async fn change(
 ) -> Result<v1::WriteReply, Status> {
     let state = Reading::fresh(node, manager).await?.state;
     let action = message.action();
-    let inventory = if action == Action::Remove {
-        Inventory::default()
-    } else {
-        Inventory::collect(node, &state, false).await
-    };
+    let inventory = Inventory::collect(node, &state, false).await;
     let change = match action {
         Action::Create => create(&state, &inventory, &message)?,
         Action::Adopt => adopt(&state, &inventory, &message)?,
-        Action::Remove => {
-            ChangeVolume { volume: requested_key(&message)?, action: VolumeAction::Remove }
-        }
+        Action::Remove => remove(&state, &inventory, requested_key(&message)?)?,
         Action::RemoveOldCopy => {
             remove_old_copy(node, &state, &inventory, &message).await?;
             return Ok(v1::WriteReply { index: state.index, ..v1::WriteReply::default() });
@@ -109,6 +103,33 @@ pub(super) fn adopt(
         volume,
         action: VolumeAction::Adopt { node, engine_name: name.clone(), owned },
     })
+}
+
+/// Refuses to delete data that another volume has adopted, such as after a change of its key in the Compose file.
+pub(super) fn remove(
+    state: &State,
+    inventory: &Inventory,
+    volume: VolumeKey,
+) -> Result<ChangeVolume, Status> {
+    let known = state.volumes.get(&volume);
+    let copy = known.and_then(|known| Some((known.home, inventory.current_copy(state, known)?)));
+    let adopts_copy = |other: &&model::Volume| {
+        copy.is_some_and(|(home, copy)| {
+            other.home == home && other.adopted_name() == Some(&copy.engine_name)
+        })
+    };
+    let mut others =
+        state.volumes.values().filter(|other| other.key != volume && !other.pending_deletion);
+    match others
+        .find(adopts_copy)
+        .filter(|_| known.is_some_and(|known| known.adopted_name().is_none()))
+    {
+        Some(other) => Err(Status::failed_precondition(format!(
+            "volume {} uses the same data as {volume}; remove that one first",
+            other.key
+        ))),
+        None => Ok(ChangeVolume { volume, action: VolumeAction::Remove }),
+    }
 }
 
 fn find_copy<'a>(

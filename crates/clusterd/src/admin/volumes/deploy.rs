@@ -77,6 +77,7 @@ pub(super) fn check_with(
     let mut adoptions = Vec::new();
     for (name, is_global) in mounted_volumes(spec) {
         let key = VolumeKey { project: spec.name.clone(), volume: name.clone() };
+        check_adopted(state, &key, spec.volumes.get(name), inventory)?;
         let Some(wanted) = spec.volumes.get(name).filter(|volume| !volume.external) else {
             continue;
         };
@@ -100,6 +101,42 @@ fn mounted_volumes(spec: &ProjectSpec) -> BTreeMap<&VolumeName, bool> {
         }
     }
     volumes
+}
+
+/// Refuses an adopted volume that a container outside the cluster has begun to use, or whose `name` has changed.
+fn check_adopted(
+    state: &State,
+    key: &VolumeKey,
+    wanted: Option<&VolumeSpec>,
+    inventory: &Inventory,
+) -> Result<(), String> {
+    let record = state.volumes.get(key).filter(|volume| !volume.pending_deletion);
+    let Some((volume, adopted)) = record.and_then(|volume| Some((volume, volume.adopted_name()?)))
+    else {
+        return Ok(());
+    };
+    let is_idle = state.services_mounting(key).next().is_none();
+    if let Some(found) =
+        inventory.current_copy(state, volume).filter(|found| is_idle && !found.used_by.is_empty())
+    {
+        return Err(in_use_message(state, volume.home, found));
+    }
+    let name = wanted.and_then(|spec| spec.name.as_deref()).filter(|name| *name != adopted);
+    match name.filter(|name| {
+        state.declared_volume(key).is_some_and(|old| old.name.as_deref() != Some(name))
+    }) {
+        Some(name) => Err(format!(
+            "volume {key} was adopted as {adopted}, and the Compose file asks for {name}; give it another key under `volumes:`"
+        )),
+        None => Ok(()),
+    }
+}
+
+fn in_use_message(state: &State, node: NodeId, found: &v1::FoundVolume) -> String {
+    let (name, node, user) = (&found.engine_name, state.node_name(node), &found.used_by);
+    format!(
+        "volume {name} on {node} is in use by container {user}; stop it with `docker compose stop` on {node}, and deploy again to keep its data"
+    )
 }
 
 /// Refuses a changed name, driver or options. An engine cannot change a volume, and would go on using the old one.
@@ -184,10 +221,7 @@ fn find_existing(
     let copies: Vec<_> =
         inventory.all().filter(|(_, found)| found.engine_name == name && is_plain(found)).collect();
     if let Some((node, found)) = copies.iter().find(|(_, found)| !found.used_by.is_empty()) {
-        let (node, user) = (state.node_name(*node), &found.used_by);
-        return Err(format!(
-            "volume {name} on {node} is in use by container {user}; stop it with `docker compose stop` on {node}, and deploy again to keep its data"
-        ));
+        return Err(in_use_message(state, *node, found));
     }
     let has_key = |found: &v1::FoundVolume| key_of(found).as_ref() == Some(key);
     match copies[..] {

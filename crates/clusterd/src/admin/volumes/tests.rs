@@ -210,3 +210,23 @@ fn only_a_missing_volume_is_recreated() {
     assert_ne!(action(&present), VolumeAction::Recreate);
     assert_ne!(action(&Inventory::default()), VolumeAction::Recreate, "its node did not answer");
 }
+
+#[test]
+fn adopted_data_is_neither_shared_with_a_container_nor_deleted_under_another_name() {
+    let adopt = |state: &mut State, volume| {
+        let action =
+            VolumeAction::Adopt { node: NodeId(2), engine_name: "shop_pgdata".into(), owned: true };
+        apply(state, Command::ChangeVolume(ChangeVolume { volume, action }));
+    };
+    let mut state = cluster();
+    adopt(&mut state, key());
+    let used = v1::FoundVolume { used_by: "shop-db-1".into(), ..copy(Owner::Predecessor, None) };
+    let refusal = check_with(&state, &project("", ""), &inventory(&[(2, used)])).unwrap_err();
+    assert!(refusal.contains("in use by container shop-db-1"), "{refusal}");
+
+    let mut state = deployed("");
+    let found = inventory(&[(2, copy(Owner::Cluster, state.volumes[&key()].id()))]);
+    assert!(change::remove(&state, &found, key()).is_ok());
+    adopt(&mut state, VolumeKey { volume: "renamed".parse().unwrap(), ..key() });
+    assert!(change::remove(&state, &found, key()).unwrap_err().message().contains("shop_renamed"));
+}
