@@ -40,7 +40,7 @@ fn count_running(lab: &Lab, host: u8) -> anyhow::Result<usize> {
     stream.write_all(b"GET /containers/json HTTP/1.0\r\nHost: docker\r\n\r\n")?;
     let mut text = String::new();
     stream.read_to_string(&mut text)?;
-    anyhow::ensure!(text.contains(" 200 OK"), "the engine of host{host} said: {text}");
+    anyhow::ensure!(text.contains(" 200 OK"), "the engine of host{host} answered: {text}");
     Ok(text.matches("\"State\":\"running\"").count())
 }
 

@@ -80,13 +80,17 @@ fn report(engines: f64, ours: &Figures, swarm: Option<&Figures>) {
         table.row(what, pick(ours), "s", swarm.map(|s| (pick(s), "Swarm")), target);
     };
     let cut = |ratio: f64| Target::All(vec![Target::AtMost(6.0), Target::RatioAtMost(1.0 / ratio)]);
-    times("a follower's host cut off -> 30 run elsewhere", &cut(3.0), &|f| median(&f.follower));
-    times("the leader's host cut off -> 30 run elsewhere", &cut(8.0), &|f| median(&f.leader));
-    let p50 = |f: &Figures| percentile(&f.killed, 0.5);
-    let p99 = |f: &Figures| percentile(&f.killed, 0.99);
+    times("a follower's host cut off -> 30 run elsewhere", &cut(3.0), &|f| {
+        median(&f.follower_failover)
+    });
+    times("the leader's host cut off -> 30 run elsewhere", &cut(8.0), &|f| {
+        median(&f.leader_failover)
+    });
+    let p50 = |f: &Figures| percentile(&f.write_outage, 0.5);
+    let p99 = |f: &Figures| percentile(&f.write_outage, 0.99);
     times("leader killed -> next accepted write, p50", &Target::AtMost(1.0), &p50);
     times("leader killed -> next accepted write, p99", &Target::AtMost(2.0), &p99);
-    times("scale 4 -> 30", &Target::RatioAtMost(1.0), &|f| median(&f.scaled));
+    times("scale 4 -> 30", &Target::RatioAtMost(1.0), &|f| median(&f.scale_up));
     let scaled = median(&ours.scaled);
     let other = Some((engines, "docker run"));
     table.row(

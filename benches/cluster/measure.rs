@@ -1,5 +1,5 @@
-//! Measures a side. Containers are counted through the engines, and writes use the side's own command-line
-//! client.
+//! Measures one of the compared orchestrators (a side). The engines count the containers, and writes use the
+//! side's own command-line client.
 
 use crate::engines::{REPLICAS_AFTER, REPLICAS_BEFORE, running, wait_for_containers};
 use crate::side::Side;
@@ -20,13 +20,13 @@ pub(crate) const PORT: u16 = 8080;
 #[derive(Default)]
 pub(crate) struct Figures {
     /// Scaling from [`REPLICAS_BEFORE`] to [`REPLICAS_AFTER`] replicas.
-    pub(crate) scaled: Vec<f64>,
+    pub(crate) scale_up: Vec<f64>,
     /// From disconnecting a follower's host until all replicas run elsewhere.
-    pub(crate) follower: Vec<f64>,
+    pub(crate) follower_failover: Vec<f64>,
     /// From disconnecting the leader's host until all replicas run elsewhere.
-    pub(crate) leader: Vec<f64>,
+    pub(crate) leader_failover: Vec<f64>,
     /// From killing the leader until the next successful write.
-    pub(crate) killed: Vec<f64>,
+    pub(crate) write_outage: Vec<f64>,
     /// Requests during each disconnect, with its time.
     pub(crate) loads: Vec<(Instant, LoadReport)>,
     /// Resource usage of an idle cluster.
@@ -45,14 +45,14 @@ pub(crate) struct Idle {
 }
 
 impl Figures {
-    /// Requests since the disconnects: their number, those that failed, those of these that were in flight at
-    /// the disconnect, and those that also failed with one retry.
+    /// Counts the requests since the disconnects: total, failed, failed while in flight at the disconnect, and
+    /// failed even after one retry.
     pub(crate) fn requests(&self) -> (f64, f64, f64, f64) {
         let mut sums = (0, 0, 0, 0);
         for (cut, report) in &self.loads {
-            let touched = |s: &&Sample| s.sent + s.latency >= *cut;
+            let ended_after_cut = |s: &&Sample| s.sent + s.latency >= *cut;
             let failed = |s: &&Sample| s.error.is_some();
-            let all = || report.samples.iter().filter(touched);
+            let all = || report.samples.iter().filter(ended_after_cut);
             sums.0 += all().count();
             sums.1 += all().filter(failed).count();
             sums.2 += all().filter(failed).filter(|s| s.sent <= *cut).count();
@@ -68,37 +68,40 @@ impl Side<'_> {
         let mut figures = Figures::default();
         self.wait_until_ready(1)?;
         for _ in 0..self.trials.scales {
-            figures.scaled.push(self.scale_up()?);
+            figures.scale_up.push(self.scale_up()?);
         }
         print_line(&format!(
             "{}: scale {REPLICAS_BEFORE} -> {REPLICAS_AFTER}: {:.2?} s",
-            self.name, figures.scaled
+            self.name, figures.scale_up
         ));
         if self.is_published {
             figures.idle = Some(self.idle()?);
         }
         for _ in 0..self.trials.cuts {
             let took = self.disconnect_host(false, &mut figures.loads)?;
-            figures.follower.push(took);
+            figures.follower_failover.push(took);
         }
         print_line(&format!(
             "{}: a follower's host cut off: {:.2?} s",
-            self.name, figures.follower
+            self.name, figures.follower_failover
         ));
         figures.disk = Some(measure_syncs(&self.lab.options().root)?);
         (self.scale)(self.lab, 1, REPLICAS_BEFORE)?;
         for trial in 0..self.trials.kills {
-            figures.killed.push(self.kill_leader(trial)?);
+            figures.write_outage.push(self.kill_leader(trial)?);
         }
         print_line(&format!(
             "{}: next write after the leader was killed: {:.2?} s",
-            self.name, figures.killed
+            self.name, figures.write_outage
         ));
         for _ in 0..self.trials.cuts {
             let took = self.disconnect_host(true, &mut figures.loads)?;
-            figures.leader.push(took);
+            figures.leader_failover.push(took);
         }
-        print_line(&format!("{}: the leader's host cut off: {:.2?} s", self.name, figures.leader));
+        print_line(&format!(
+            "{}: the leader's host cut off: {:.2?} s",
+            self.name, figures.leader_failover
+        ));
         Ok(figures)
     }
 
@@ -180,7 +183,7 @@ impl Side<'_> {
             }
             lab::sleep(Duration::from_secs(10));
         }
-        anyhow::bail!("{}: the host to be lost gets no replicas", self.name)
+        anyhow::bail!("{}: the host to disconnect has too few replicas", self.name)
     }
 
     fn load(&self, hosts: &[u8]) -> anyhow::Result<Load> {
@@ -230,10 +233,10 @@ impl Side<'_> {
         let pid = |pid: Option<i32>| pid.and_then(|pid| u32::try_from(pid).ok());
         let both = pid(status.daemon_pid).zip(pid(status.edge_pid));
         let (daemon, edge) = both.context("the leader's daemon and edge do not run")?;
-        let look = |pid| usage(pid).context("the leader's daemon or edge has ended");
-        let (start, before) = (lab::now(), (look(daemon)?, look(edge)?));
+        let usage_of = |pid| usage(pid).context("the leader's daemon or edge has ended");
+        let (start, before) = (lab::now(), (usage_of(daemon)?, usage_of(edge)?));
         lab::sleep(Duration::from_secs(30));
-        let (time, after) = (seconds(start), (look(daemon)?, look(edge)?));
+        let (time, after) = (seconds(start), (usage_of(daemon)?, usage_of(edge)?));
         let idle = Idle {
             daemon_memory: after.0.resident,
             daemon_cpu: (after.0.cpu - before.0.cpu) / time * 100.0,

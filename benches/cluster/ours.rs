@@ -54,7 +54,7 @@ fn scale(lab: &Lab, via: u8, replicas: usize) -> anyhow::Result<()> {
 }
 
 fn leader(lab: &Lab, via: u8) -> anyhow::Result<u8> {
-    lab.leader(via)?.context("nobody leads")
+    lab.leader(via)?.context("the cluster has no leader")
 }
 
 fn is_ready(lab: &Lab, via: u8) -> anyhow::Result<bool> {

@@ -62,7 +62,7 @@ impl Client {
     ///
     /// # Errors
     /// The write was rejected, or there was no response in time and its outcome is unknown.
-    pub(crate) async fn put_with_timeout(&mut self, limit: Duration) -> Result<(), Status> {
+    pub(crate) async fn put_with_timeout(&mut self, timeout: Duration) -> Result<(), Status> {
         self.count += 1;
         let value = format!("{:0VALUE_BYTES$}", self.count).into_bytes();
         let put = PutRequest { key: self.key.clone().into_bytes(), value };
@@ -73,8 +73,8 @@ impl Client {
             grpc.unary(Request::new(put), path, ProstCodec::<PutRequest, PutResponse>::default())
                 .await
         };
-        let late = |_| Status::deadline_exceeded("no answer in time");
-        tokio::time::timeout(limit, call).await.map_err(late)?.map(drop)
+        let timed_out = |_| Status::deadline_exceeded("write timed out");
+        tokio::time::timeout(timeout, call).await.map_err(timed_out)?.map(drop)
     }
 }
 
@@ -105,8 +105,8 @@ impl Store {
         let low = self.next.fetch_add(1, Ordering::Relaxed);
         let request = RequestId { created_at: self.log.state().now, high: self.high, low };
         match self.log.propose(command, Some(request)).await {
-            Ok((_, model::Outcome::Refused(why))) => {
-                Err(Status::failed_precondition(format!("{why:?}")))
+            Ok((_, model::Outcome::Refused(refusal))) => {
+                Err(Status::failed_precondition(format!("{refusal:?}")))
             }
             Ok(_) => Ok(Response::new(PutResponse {})),
             Err(error) => Err(Status::unavailable(error.to_string())),
@@ -132,11 +132,11 @@ where
     }
 
     fn call(&mut self, request: http::Request<B>) -> Self::Future {
-        let answer = PutHandler(self.clone());
+        let handler = PutHandler(self.clone());
         Box::pin(async move {
             let mut grpc =
                 tonic::server::Grpc::new(ProstCodec::<PutResponse, PutRequest>::default());
-            Ok(grpc.unary(answer, request).await)
+            Ok(grpc.unary(handler, request).await)
         })
     }
 }

@@ -83,7 +83,7 @@ fn passed_checks(log: &Path) -> anyhow::Result<Vec<(f64, String)>> {
     for line in text.lines() {
         let args: Vec<&str> = line.split(' ').collect();
         if let [at, container, "0"] = args[..] {
-            let at: f64 = at.parse().with_context(|| format!("the engine said: {line}"))?;
+            let at: f64 = at.parse().with_context(|| format!("the engine answered: {line}"))?;
             all.push((at / 1e9, container.to_owned()));
         }
     }

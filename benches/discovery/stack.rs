@@ -1,4 +1,4 @@
-//! The services of this bench: one that is looked up, and a client on each host.
+//! The services of this bench: `web`, and a client on each host that resolves its name.
 
 use crate::watch::Observations;
 use anyhow::Context;
@@ -43,7 +43,7 @@ pub(crate) fn scale(lab: &Lab, watchers: &Watchers, replicas: usize) -> anyhow::
         }
         anyhow::ensure!(
             start.elapsed() < WAIT_TIMEOUT,
-            "not {replicas} names after {WAIT_TIMEOUT:?}"
+            "the name does not resolve to {replicas} replicas after {WAIT_TIMEOUT:?}"
         );
         lab::sleep(Duration::from_millis(50));
     }
@@ -56,24 +56,27 @@ pub(crate) struct Watchers {
 }
 
 impl Watchers {
-    /// Starts the watchers. They end after `time`.
-    pub(crate) fn start(lab: &Lab, what: &str, time: Duration) -> anyhow::Result<Self> {
+    /// Starts the watchers. They exit after `duration`.
+    pub(crate) fn start(lab: &Lab, label: &str, duration: Duration) -> anyhow::Result<Self> {
         let (mut logs, mut children) = (Vec::new(), Vec::new());
         for host in lab.host_numbers() {
-            let log = lab.options().root.join(format!("watch-{what}-{host}.log"));
+            let log = lab.options().root.join(format!("watch-{label}-{host}.log"));
             let client = inspect_client(lab, host, "{{.State.Pid}}")?;
             let networks = "{{range .NetworkSettings.Networks}}{{.Gateway}}{{end}}";
             let server = inspect_client(lab, host, networks)?;
             let mut command = lab.exec_command(host, "nsenter")?;
             command.arg(format!("--net=/proc/{client}/ns/net")).arg(std::env::current_exe()?);
-            command.args(["watch", &server, &time.as_secs().to_string()]);
+            command.args(["watch", &server, &duration.as_secs().to_string()]);
             children.push(spawn(&mut command, &log)?);
             logs.push(log);
         }
         let watchers = Self { logs, _children: children };
         let start = lab::now();
         while !watchers.observations()?.iter().all(|observations| !observations.names.is_empty()) {
-            anyhow::ensure!(start.elapsed() < WAIT_TIMEOUT, "no watcher says anything");
+            anyhow::ensure!(
+                start.elapsed() < WAIT_TIMEOUT,
+                "timed out waiting for output from every watcher"
+            );
             lab::sleep(Duration::from_millis(50));
         }
         Ok(watchers)

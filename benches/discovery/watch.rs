@@ -86,7 +86,7 @@ impl Observations {
         let text = std::fs::read_to_string(log)?;
         let mut observations = Self::default();
         for line in text.lines() {
-            let unexpected = || format!("a watcher said: {line}");
+            let unexpected = || format!("a watcher printed: {line}");
             let args: Vec<&str> = line.split(' ').collect();
             let at = args[0].parse::<f64>().with_context(unexpected)?;
             match args[1..] {

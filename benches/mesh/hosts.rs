@@ -33,9 +33,9 @@ pub(crate) const GATEWAYS: [(&str, &str); 2] = [("10.128.0.1", "cl-0"), ("10.128
 pub(crate) struct Hosts;
 
 impl Hosts {
-    /// Creates the namespaces. If `together` is false, each host treats the other as behind a router, over
+    /// Creates the namespaces. If `same_subnet` is false, each host treats the other as behind a router, over
     /// the same link.
-    pub(crate) fn create(together: bool) -> anyhow::Result<Self> {
+    pub(crate) fn create(same_subnet: bool) -> anyhow::Result<Self> {
         remove();
         let hosts = Self;
         for endpoint in HOSTS.iter().chain(&CONTAINERS) {
@@ -47,13 +47,13 @@ impl Hosts {
         for (n, other) in [(0, HOSTS[1]), (1, HOSTS[0])] {
             let Endpoint { namespace, address } = HOSTS[n];
             ip(&format!("-n {namespace} link set eth0 up"))?;
-            let prefix = if together { 24 } else { 32 };
+            let prefix = if same_subnet { 24 } else { 32 };
             ip(&format!("-n {namespace} addr add {address}/{prefix} dev eth0"))?;
-            if !together {
+            if !same_subnet {
                 let route = format!("{0} via {0} dev eth0 onlink", other.address);
                 ip(&format!("-n {namespace} route add {route}"))?;
             }
-            container(n)?;
+            connect_container(n)?;
         }
         Ok(hosts)
     }
@@ -72,7 +72,7 @@ impl Drop for Hosts {
     }
 }
 
-fn container(n: usize) -> anyhow::Result<()> {
+fn connect_container(n: usize) -> anyhow::Result<()> {
     let (host, Endpoint { namespace, address }) = (HOSTS[n].namespace, CONTAINERS[n]);
     let (gateway, bridge) = GATEWAYS[n];
     ip(&format!("-n {host} link add {bridge} type bridge"))?;
@@ -88,14 +88,14 @@ fn container(n: usize) -> anyhow::Result<()> {
 
 fn remove() {
     for endpoint in HOSTS.iter().chain(&CONTAINERS) {
-        // Usually there is none, so errors are ignored.
+        // The namespace usually does not exist, so errors are ignored.
         let _ = Command::new("ip").args(["netns", "del", endpoint.namespace]).output();
     }
 }
 
 fn ip(args: &str) -> anyhow::Result<()> {
-    let done = Command::new("ip").args(args.split(' ')).output().context("ip")?;
-    let output = String::from_utf8_lossy(&done.stderr);
-    anyhow::ensure!(done.status.success(), "ip {args}: {}", output.trim());
+    let output = Command::new("ip").args(args.split(' ')).output().context("ip")?;
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    anyhow::ensure!(output.status.success(), "ip {args}: {}", stderr.trim());
     Ok(())
 }

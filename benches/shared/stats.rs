@@ -1,10 +1,10 @@
 //! Medians and percentiles of small samples.
 
-/// The percentile `share` (0 to 1) of the samples; NaN without samples.
-pub fn percentile(samples: &[f64], share: f64) -> f64 {
+/// The given `quantile` (0 to 1) of the samples; NaN without samples.
+pub fn percentile(samples: &[f64], quantile: f64) -> f64 {
     let mut sorted = samples.to_vec();
     sorted.sort_by(f64::total_cmp);
-    let at = (sorted.len() as f64 * share) as usize;
+    let at = (sorted.len() as f64 * quantile) as usize;
     sorted.get(at.min(sorted.len().saturating_sub(1))).copied().unwrap_or(f64::NAN)
 }
 

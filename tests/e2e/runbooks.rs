@@ -1,5 +1,5 @@
-//! Runs commands of `docs/operations.md` exactly as they are written. A code block that names its host in the
-//! first line is for these tests.
+//! Runs commands of `docs/operations.md` exactly as they are written. The tests run only code blocks whose
+//! first line names a host, such as `# host1`.
 //!
 //! Only the addresses, the paths and `systemctl` are replaced by those of the lab.
 
@@ -61,8 +61,8 @@ impl Cluster {
 
     /// Copies a file to the same path on another host.
     fn copy_file(&self, from: u8, args: &str) -> TestResult {
-        let sent = args.strip_suffix(':').and_then(|args| args.split_once(" 10.0.0.1"));
-        let (file, to) = sent.ok_or_else(|| format!("cannot parse `scp -p {args}`"))?;
+        let parsed = args.strip_suffix(':').and_then(|args| args.split_once(" 10.0.0.1"));
+        let (file, to) = parsed.ok_or_else(|| format!("cannot parse `scp -p {args}`"))?;
         fs::copy(self.working_dir(from)?.join(file), self.working_dir(to.parse()?)?.join(file))?;
         Ok(())
     }
@@ -85,10 +85,10 @@ impl Cluster {
             host.admin_socket().display(),
             folder.display(),
         );
-        let done = self.exec(number, "sh", &["-c", &script])?;
-        if done.success() {
-            return Ok(format!("{}{}", done.stdout, done.stderr));
+        let output = self.exec(number, "sh", &["-c", &script])?;
+        if output.success() {
+            return Ok(format!("{}{}", output.stdout, output.stderr));
         }
-        Err(format!("host{number}: `{line}`: {}{}", done.stdout, done.stderr).into())
+        Err(format!("host{number}: `{line}`: {}{}", output.stdout, output.stderr).into())
     }
 }

@@ -19,8 +19,12 @@ pub(crate) fn fault_14_volume_waits_for_its_home(cluster: &Cluster) -> TestResul
     })?;
     let kept = cluster.clusterctl_fails(home, &["leave"], 1)?;
     // Volumes that other tests left on the node may be listed too.
-    let told = kept.split_once("holds the only copy of ").map_or("", |(_, volumes)| volumes);
-    assert!(told.split(';').next().is_some_and(|all| all.contains("journal_data")), "{kept}");
+    let listed_volumes =
+        kept.split_once("holds the only copy of ").map_or("", |(_, volumes)| volumes);
+    assert!(
+        listed_volumes.split(';').next().is_some_and(|all| all.contains("journal_data")),
+        "{kept}"
+    );
     let before = cluster.service_containers("journal", "db")?;
     let observer = MANAGERS.into_iter().find(|host| *host != home).expect("there are three");
     cluster.cut(home)?;

@@ -32,9 +32,9 @@ pub(crate) fn check(tree: &Tree, mutations: &[Mutation]) -> Vec<String> {
 
 /// Finds source files that contain a switch.
 pub(crate) fn switches(file: &File) -> Vec<String> {
-    let own = file.path.starts_with("tests/mutations/");
-    let asks = !own && file.text.contains(&SWITCH.concat());
-    asks.then(|| format!("{} contains a mutation's switch", file.path)).into_iter().collect()
+    let is_exempt = file.path.starts_with("tests/mutations/");
+    let has_switch = !is_exempt && file.text.contains(&SWITCH.concat());
+    has_switch.then(|| format!("{} contains a mutation's switch", file.path)).into_iter().collect()
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn finds_mutations_without_their_source_text() {
         crate::list::Edit { file: "crates/x/src/f.rs", from: "if c {", to: "if c && !BROKEN {" },
         crate::list::Edit { file: "crates/x/src/f.rs", from: "if a {", to: "if c {" },
     ];
-    let mutations = [Mutation { name: "m", effect: "it is not so", edits }];
+    let mutations = [Mutation { name: "m", effect: "skips a check", edits }];
     let problems = check(&tree, &mutations);
     assert_eq!(problems.len(), 2, "{problems:?}");
     let switch = File { path: "crates/x/src/f.rs".to_owned(), text: SWITCH.concat() };

@@ -289,7 +289,7 @@ impl Agent {
     pub(crate) fn handover_until(&self) -> Option<Time> {
         self.started_at
             .filter(|_| self.restored)
-            .map(|started_at| started_at + self.settings.handover_period)
+            .map(|started_at| started_at + self.settings.stale_request_period)
     }
 
     pub(crate) fn situation(&self, now: Time) -> Situation<'_> {

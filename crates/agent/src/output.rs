@@ -12,7 +12,7 @@ pub enum Output {
     /// Send the report to the leader through any manager, then return
     /// [`Input::ReportAnswered`](crate::Input::ReportAnswered).
     Report {
-        /// Number to return with the answer.
+        /// Sequence number that the driver returns with the answer.
         number: u64,
         /// The observed changes.
         report: Report,

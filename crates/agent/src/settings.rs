@@ -46,7 +46,7 @@ pub struct Settings {
     pub max_restart_delay: Duration,
     /// How long after its start the agent assumes that the engine may still process requests of the previous
     /// daemon.
-    pub handover_period: Duration,
+    pub stale_request_period: Duration,
     /// Directories of the secrets and configs that are mounted into containers.
     pub directories: ContentDirectories,
 }
@@ -85,7 +85,7 @@ impl From<&Timers> for Settings {
             report_timeout: Duration::from_secs(5),
             engine_poll_interval: Duration::from_secs(2),
             max_restart_delay: Duration::from_secs(300),
-            handover_period: Duration::from_secs(10),
+            stale_request_period: Duration::from_secs(10),
             directories: ContentDirectories::default(),
         }
     }

@@ -66,15 +66,15 @@ enum Mode {
     ///
     /// Volumes keep their data. The daemon must be stopped.
     Uninstall {
-        /// Also remove a manager that has not left its cluster, including its log
+        /// Uninstall even if this host is still a manager; deletes its Raft log
         #[arg(long)]
         force: bool,
     },
-    /// Continue the cluster from this manager alone, after most managers were lost for good
+    /// Recover the cluster from this manager after a permanent loss of quorum
     ///
     /// The daemon must be stopped. The lost managers are rejected until they join again.
     Recover {
-        /// Managers that are lost for good
+        /// Names of the permanently lost managers
         #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
         lost: Vec<String>,
     },

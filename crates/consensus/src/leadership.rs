@@ -84,10 +84,10 @@ impl Inner {
                 changed = metrics.changed() => changed.is_err(),
                 _ = timer.tick() => false,
             };
-            let now = Arc::clone(&metrics.borrow_watched().membership_config);
-            if !members.as_ref().is_some_and(|known| Arc::ptr_eq(known, &now)) {
-                self.peers.update_addresses(&now);
-                members = Some(now);
+            let current = Arc::clone(&metrics.borrow_watched().membership_config);
+            if !members.as_ref().is_some_and(|known| Arc::ptr_eq(known, &current)) {
+                self.peers.update_addresses(&current);
+                members = Some(current);
             }
             let stopped = self.update_leadership(&metrics.borrow_watched());
             if closed && !self.is_stopped() {
@@ -115,10 +115,10 @@ impl Inner {
     ) -> Option<u64> {
         let applied = metrics.last_applied.map_or(0, |l| l.index);
         let covered = metrics.snapshot.map_or(0, |l| l.index).max(last_request.index);
-        let (log_bytes, last) =
+        let (log_bytes, snapshot_bytes) =
             (self.store.bytes() as u64, self.snapshots.current().map_or(0, |c| c.bytes));
         let enough_entries = applied.saturating_sub(covered) >= self.config.entries_per_snapshot
-            && log_bytes >= last;
+            && log_bytes >= snapshot_bytes;
         let enough_bytes = applied > covered
             && log_bytes > SNAPSHOT_LOG_BYTES
             && last_request.requested_at.elapsed() > MIN_SNAPSHOT_INTERVAL;
@@ -142,11 +142,11 @@ impl Inner {
             learners: members.learner_ids().map(NodeId).collect(),
         };
         self.leadership.send_if_modified(|old| {
-            let moved = *old != leadership;
-            if moved {
+            let changed = *old != leadership;
+            if changed {
                 *old = leadership;
             }
-            moved
+            changed
         });
         let applied = metrics.last_applied.map(|l| l.leader_id.term) == Some(metrics.current_term);
         let quorum = quorum_age(metrics) <= self.config.timers.max_election_timeout * 3;

@@ -104,9 +104,9 @@ impl Engine {
         }
         let version =
             with_timeout(REQUEST_TIMEOUT, self.client().await.ok()?.version()).await.ok()?;
-        let (said, engine) = (version.api_version?, version.version.unwrap_or_default());
+        let (api_version, engine) = (version.api_version?, version.version.unwrap_or_default());
         let lacks = |asked: bool, what: &str, since: (u32, u32), needed: u32| {
-            let lacks = asked && !api_version_at_least(&said, since);
+            let lacks = asked && !api_version_at_least(&api_version, since);
             lacks.then(|| {
                 format!(
                     "{what} requires Docker Engine {needed} or newer, and this node has {engine}"

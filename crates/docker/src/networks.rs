@@ -67,12 +67,12 @@ impl Engine {
     /// Returns the options of a bridge network. The mesh's own rules masquerade packets that leave the
     /// cluster and keep the source address of those to other hosts' containers.
     async fn bridge_options(&self, endpoint: &MeshEndpoint) -> Result<Options, EngineError> {
-        let said = with_timeout(REQUEST_TIMEOUT, self.client().await?.version()).await?;
+        let reply = with_timeout(REQUEST_TIMEOUT, self.client().await?.version()).await?;
         let mut options = Options::from([
             ("com.docker.network.bridge.name".to_owned(), endpoint.bridge.clone()),
             ("com.docker.network.bridge.enable_ip_masquerade".to_owned(), "false".to_owned()),
         ]);
-        if said.api_version.is_some_and(|version| blocks_remote_hosts(&version)) {
+        if reply.api_version.is_some_and(|version| blocks_remote_hosts(&version)) {
             // Without this option, the engine drops packets from other hosts to a container.
             options.insert(GATEWAY_MODE.to_owned(), "nat-unprotected".to_owned());
         }

@@ -1,5 +1,5 @@
 //! Heartbeats received by this manager, and what other managers report about theirs. Every manager keeps them
-//! at all times, so that a new leader can judge at once.
+//! at all times, so that a new leader can detect failed nodes at once.
 
 use model::{NodeId, State, Time, Timers};
 use std::collections::BTreeMap;
@@ -32,6 +32,7 @@ pub(crate) struct Heartbeats {
     observing_since: Time,
     /// This manager has recently heard a majority of the voters. Otherwise it may be isolated itself.
     can_judge: bool,
+    /// When this manager last ran. A long gap is a stall.
     last_seen_alive: Time,
     nodes: BTreeMap<NodeId, NodeHeartbeats>,
     reports: BTreeMap<NodeId, SilenceReport>,
@@ -70,16 +71,16 @@ impl Heartbeats {
         timers: &Timers,
         leads: bool,
     ) {
-        let lately = |v: &NodeId| {
+        let heard_recently = |v: &NodeId| {
             let heard = self.nodes.get(v).and_then(|w| w.heard);
             *v == own || heard.is_some_and(|h| now.since(h) < timers.suspect_timeout)
         };
-        let heard = state.voters.iter().filter(|v| lately(v)).count();
-        let in_touch = leads || heard > state.voters.len() / 2;
-        if in_touch && !self.can_judge {
+        let heard = state.voters.iter().filter(|v| heard_recently(v)).count();
+        let hears_majority = leads || heard > state.voters.len() / 2;
+        if hears_majority && !self.can_judge {
             self.observing_since = now;
         }
-        self.can_judge = in_touch;
+        self.can_judge = hears_majority;
     }
 
     /// Returns true if this manager can distinguish silent nodes from its own isolation.
@@ -89,26 +90,26 @@ impl Heartbeats {
 
     /// Monitors exactly the nodes of the new state. If a node withdrew its planned absence, its silence is
     /// counted from now on, so that its first heartbeat is not late.
-    pub(crate) fn update_nodes(&mut self, now: Time, was: &State, is: &State) {
-        if was.nodes.ptr_eq(&is.nodes) {
+    pub(crate) fn update_nodes(&mut self, now: Time, old: &State, new: &State) {
+        if old.nodes.ptr_eq(&new.nodes) {
             return;
         }
-        self.nodes.retain(|node, _| is.nodes.contains_key(node));
-        self.reports.retain(|node, _| is.nodes.contains_key(node));
-        for (id, node) in &is.nodes {
+        self.nodes.retain(|node, _| new.nodes.contains_key(node));
+        self.reports.retain(|node, _| new.nodes.contains_key(node));
+        for (id, node) in &new.nodes {
             let node_heartbeats = self.nodes.entry(*id).or_insert(NodeHeartbeats {
                 since: now,
                 heard: None,
                 applied_index: 0,
             });
-            let was_away = was.nodes.get(id).is_some_and(|n| n.away_until.is_some());
+            let was_away = old.nodes.get(id).is_some_and(|n| n.away_until.is_some());
             if was_away && node.away_until.is_none() {
                 node_heartbeats.since = now;
             }
         }
     }
 
-    /// Records a heartbeat. Those of unknown nodes are ignored.
+    /// Records a heartbeat. Ignores unknown nodes.
     pub(crate) fn record_heartbeat(
         &mut self,
         now: Time,
@@ -169,13 +170,13 @@ impl Heartbeats {
         witness: NodeId,
         node: NodeId,
     ) -> Option<Duration> {
-        let testimony = self.reports.get(&witness)?;
-        let age = now.since(testimony.received);
+        let report = self.reports.get(&witness)?;
+        let age = now.since(report.received);
         if age >= timers.max_witness_age {
             return None;
         }
-        let at = testimony.silences.binary_search_by_key(&node, |(n, _)| *n).ok()?;
-        Some(testimony.silences[at].1 + age)
+        let at = report.silences.binary_search_by_key(&node, |(n, _)| *n).ok()?;
+        Some(report.silences[at].1 + age)
     }
 
     /// Returns the silences to report to other managers. Empty while this manager is isolated. After its own
@@ -189,8 +190,8 @@ impl Heartbeats {
         let limit = timers.suspect_timeout;
         let entry = |node: &NodeId| {
             let silence = self.silence(now, *node);
-            let knows = silence >= limit || self.is_heard(now, *node, limit);
-            (self.can_judge && *node != own && knows).then_some((*node, silence))
+            let is_conclusive = silence >= limit || self.is_heard(now, *node, limit);
+            (self.can_judge && *node != own && is_conclusive).then_some((*node, silence))
         };
         self.nodes.keys().filter_map(entry).collect()
     }

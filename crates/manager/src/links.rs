@@ -22,17 +22,17 @@ impl FailureDetector<'_> {
 
     /// Returns the nodes that this manager does not hear while another manager does.
     pub(crate) fn missed_nodes(&self) -> Vec<NodeId> {
-        let mine = |n: &NodeId| {
+        let is_missed = |n: &NodeId| {
             *n != self.own
                 && self.heartbeats.silence(self.now, *n) >= self.timers.suspect_timeout
                 && self.links_to(*n).iter().any(|l| l.manager == self.own)
         };
-        self.heartbeats.monitored_nodes().filter(mine).collect()
+        self.heartbeats.monitored_nodes().filter(is_missed).collect()
     }
 
     /// Returns the broken links to a node. A manager's link counts as broken if it has not heard the node for
-    /// `timers.suspect`, and another manager heard it later by at least as much. If the node itself dies, all
-    /// managers last heard it at about the same time.
+    /// `timers.suspect_timeout`, and another manager heard it later by at least as much. If the node itself
+    /// dies, all managers last heard it at about the same time.
     fn links_to(&self, node: NodeId) -> Vec<BrokenLink> {
         let limit = self.timers.suspect_timeout;
         let heard: Vec<(NodeId, Time)> = self.last_heard(node);
@@ -51,9 +51,9 @@ impl FailureDetector<'_> {
     /// Returns when each manager with a recent report last heard the node, on this manager's clock.
     fn last_heard(&self, node: NodeId) -> Vec<(NodeId, Time)> {
         let silence = self.heartbeats.silence(self.now, node);
-        let knows = silence >= self.timers.suspect_timeout
+        let is_conclusive = silence >= self.timers.suspect_timeout
             || self.heartbeats.is_heard(self.now, node, self.timers.suspect_timeout);
-        let own = knows.then_some((self.own, self.now - silence));
+        let own = is_conclusive.then_some((self.own, self.now - silence));
         let others = self
             .heartbeats
             .witnesses(self.now, self.timers)
@@ -81,7 +81,7 @@ impl FailureDetector<'_> {
             let mut others = self.state.nodes.keys().filter(|n| **n != *w && ready(n));
             others.all(|n| hears(*w, *n))
         };
-        let fit = |w: &NodeId| *w != self.own && ready(w) && hears_all(w);
-        self.state.voters.iter().copied().find(fit)
+        let is_candidate = |w: &NodeId| *w != self.own && ready(w) && hears_all(w);
+        self.state.voters.iter().copied().find(is_candidate)
     }
 }

@@ -55,8 +55,9 @@ impl EdgeProcess {
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
-        let mut said = BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
-        assert!(said.any(|line| line == READY_LINE), "the edge did not start");
+        let mut stderr_lines =
+            BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
+        assert!(stderr_lines.any(|line| line == READY_LINE), "the edge did not start");
         Self(child)
     }
 }

@@ -24,7 +24,7 @@ pub(crate) fn plan_run(
 ) {
     let svc = &ctx.services[index];
     let result = match &run.result {
-        None => first_result(ctx, svc, &desired),
+        None => result_if_finished(ctx, svc, &desired),
         Some(RunResult::Unknown { node }) => late_result(ctx, svc, node),
         Some(_) => {
             for entry in svc.tasks.iter().filter(|e| e.task.is_active()) {
@@ -51,7 +51,7 @@ pub(crate) fn plan_run(
 }
 
 /// Returns the result once every slot has completed, has been given up, or is on an unreachable node.
-fn first_result(
+fn result_if_finished(
     ctx: &Context<'_>,
     svc: &ServiceEntry<'_>,
     desired: &DesiredSlots<'_, '_>,

@@ -91,7 +91,7 @@ pub(crate) fn maintain_slot<'g, 'a>(
         }
         [TaskEntry { stage: Stage::Starting, slot, .. }] => {
             progress.mark_updating(svc, *slot, 1);
-            progress.moving += 1;
+            progress.in_transition += 1;
             return;
         }
         _ => {}
@@ -104,7 +104,7 @@ pub(crate) fn maintain_slot<'g, 'a>(
     progress.surging += usize::from(!stays && has_two_reachable(ctx, tasks));
     if let Some(with) = colocation::replaced_base(ctx, svc, representative) {
         progress.mark_updating(svc, representative.slot, 1);
-        progress.moving += 1;
+        progress.in_transition += 1;
         return draft.stop(representative.task.id, Cause::DependencyUpdated(with));
     }
     let ready = ctx.nodes[representative.node].readiness == Readiness::Ready;
@@ -121,7 +121,7 @@ pub(crate) fn maintain_slot<'g, 'a>(
         }
         _ => {
             progress.mark_updating(svc, representative.slot, 1);
-            progress.moving += 1;
+            progress.in_transition += 1;
             if representative.task.is_serving() {
                 draft.schedule_wake(monitored_until(svc.service, representative.task));
             }
@@ -163,7 +163,7 @@ fn handle_unhealthy(
         progress.failed.insert(representative.slot);
     }
     progress.mark_updating(svc, representative.slot, 1);
-    progress.moving += 1;
+    progress.in_transition += 1;
 }
 
 /// Stops all other reachable tasks of the slot, because `winner` is healthy.
@@ -219,7 +219,7 @@ pub(crate) fn fill_slot(
     if failing || stopping || follows {
         progress.mark_updating(svc, slot, count);
     }
-    progress.moving += count * usize::from(stopping);
+    progress.in_transition += count * usize::from(stopping);
     match reason {
         Some(reason) => {
             consecutive_slots(slot, additional)

@@ -79,9 +79,9 @@ pub struct Report {
 
 /// Executes a seed.
 pub fn run(seed: u64, size: &Size) -> Report {
-    let mut player = Recorder::new();
-    let failure = run_seed(&mut player, seed, size).err();
-    let cluster = player.cluster();
+    let mut recorder = Recorder::new();
+    let failure = run_seed(&mut recorder, seed, size).err();
+    let cluster = recorder.cluster();
     Report {
         seed,
         nodes: cluster.hosts.len(),
@@ -97,9 +97,9 @@ pub fn run(seed: u64, size: &Size) -> Report {
 
 /// Returns the commands of a seed up to its failure, and the failure; `None` if it succeeds.
 pub(crate) fn failing_commands(seed: u64, size: &Size) -> Option<(Vec<ScenarioCommand>, String)> {
-    let mut player = Recorder::new();
-    let what = run_seed(&mut player, seed, size).err()?;
-    Some((player.commands, what))
+    let mut recorder = Recorder::new();
+    let what = run_seed(&mut recorder, seed, size).err()?;
+    Some((recorder.commands, what))
 }
 
 fn shape(random: &mut Random, size: &Size) -> ClusterSize {
@@ -120,47 +120,48 @@ fn shape(random: &mut Random, size: &Size) -> ClusterSize {
     ClusterSize { managers, workers: nodes - managers, memory, milli_cpus: 4_000 }
 }
 
-fn run_seed(player: &mut Recorder, seed: u64, size: &Size) -> Result<(), String> {
+fn run_seed(recorder: &mut Recorder, seed: u64, size: &Size) -> Result<(), String> {
     let random = &mut Random::new(seed);
     let shape = shape(random, size);
     let (managers, workers, memory) = (shape.managers, shape.workers, shape.memory >> 20);
     let seed = random.next();
-    player.run(&format!("hosts {managers} {workers} memory={memory} seed={seed} random-faults"))?;
+    recorder
+        .run(&format!("hosts {managers} {workers} memory={memory} seed={seed} random-faults"))?;
     let mut workload = Workload::new(random, size.replicas, managers + workers);
-    player.run_all(workload.deploy_all())?;
-    player.run("wait 8s")?;
-    let until = player.cluster().now + size.fault_duration.as_millis() as u64;
-    while player.cluster().now < until {
+    recorder.run_all(workload.deploy_all())?;
+    recorder.run("wait 8s")?;
+    let until = recorder.cluster().now + size.fault_duration.as_millis() as u64;
+    while recorder.cluster().now < until {
         if random.per_mille(300) {
-            let lines = workload.change_something(player.cluster(), random);
-            player.run_all(lines)?;
+            let lines = workload.change_something(recorder.cluster(), random);
+            recorder.run_all(lines)?;
         } else {
-            for command in random_fault(player.cluster(), random) {
-                player.run(&command)?;
+            for command in random_fault(recorder.cluster(), random) {
+                recorder.run(&command)?;
             }
         }
-        player.run(&format!("wait {}ms", random.between(50, 2_500)))?;
+        recorder.run(&format!("wait {}ms", random.between(50, 2_500)))?;
     }
-    player.run("end-faults")?;
+    recorder.run("end-faults")?;
     // In half of the runs no user helps: the cluster must recover by itself.
     if random.per_mille(500) {
-        let lines = workload.request_feasible_state(player.cluster());
-        player.run_all(lines)?;
+        let lines = workload.request_feasible_state(recorder.cluster());
+        recorder.run_all(lines)?;
     }
-    player.run(&format!("recover {}s", size.recovery_timeout.as_secs()))?;
-    check_short_fault(player, random)
+    recorder.run(&format!("recover {}s", size.recovery_timeout.as_secs()))?;
+    check_short_fault(recorder, random)
 }
 
 /// Checks that a short fault, an election, a planned stop or a short total outage neither starts nor stops
 /// tasks.
-fn check_short_fault(player: &mut Recorder, random: &mut Random) -> Result<(), String> {
-    if player.cluster().log.state.services.values().any(always_fails) {
+fn check_short_fault(recorder: &mut Recorder, random: &mut Random) -> Result<(), String> {
+    if recorder.cluster().log.state.services.values().any(always_fails) {
         return Ok(());
     }
-    player.run("mark-tasks")?;
-    for command in short_fault(player.cluster(), random) {
-        player.run(&command)?;
+    recorder.run("mark-tasks")?;
+    for command in short_fault(recorder.cluster(), random) {
+        recorder.run(&command)?;
     }
-    player.run("wait 6s")?;
-    player.run("check-tasks")
+    recorder.run("wait 6s")?;
+    recorder.run("check-tasks")
 }

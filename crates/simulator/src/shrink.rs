@@ -57,8 +57,8 @@ fn to_text(lines: &[ScenarioCommand]) -> String {
 
 /// Executes the commands and returns the failure, if there is one.
 fn failure_of(lines: &[ScenarioCommand]) -> Option<String> {
-    let mut player = Recorder::new();
-    player.run_all(lines.to_vec()).err()
+    let mut recorder = Recorder::new();
+    recorder.run_all(lines.to_vec()).err()
 }
 
 struct Shrinker {

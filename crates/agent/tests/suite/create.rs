@@ -187,11 +187,11 @@ fn debug_output_hides_the_environment() {
 
 #[test]
 fn placeholders_identify_the_replica() {
-    let told = |slot, text: &str| {
+    let rendered = |slot, text: &str| {
         let mut spec = spec();
-        spec.container.environment.insert("TOLD".into(), text.into());
+        spec.container.environment.insert("TEMPLATE".into(), text.into());
         let task = Assignment { slot, ..with_spec(2, spec) };
-        create(&cluster(), &task).environment["TOLD"].clone()
+        create(&cluster(), &task).environment["TEMPLATE"].clone()
     };
     let (second, everywhere) = (model::Slot::Number(2), model::Slot::Node(NODE));
     for (slot, text, expected) in [
@@ -203,7 +203,7 @@ fn placeholders_identify_the_replica() {
         (second, "{{.Node.ID}} is {{ .Node.Hostname }}", "7 is n7"),
         (second, "{{.Message}} {{.Task.Nothing}}", "{{.Message}} {{.Task.Nothing}}"),
     ] {
-        assert_eq!(told(slot, text), expected, "{text}");
+        assert_eq!(rendered(slot, text), expected, "{text}");
     }
 }
 
@@ -229,16 +229,16 @@ fn host_names_and_paths_support_placeholders() {
 fn environment_variables_identify_the_replica() {
     let mut spec = spec();
     let digest = create(&cluster(), &with_spec(2, spec.clone())).labels[label::DIGEST].clone();
-    let told = |task: &Assignment| -> Vec<String> {
+    let rendered = |task: &Assignment| -> Vec<String> {
         create(&cluster(), task).environment.iter().map(|(k, v)| format!("{k}={v}")).collect()
     };
     let all = ["CLUSTER_NODE=n7", "CLUSTER_PROJECT=shop", "CLUSTER_SERVICE=web", "CLUSTER_SLOT=2"];
-    assert_eq!(told(&with_spec(2, spec.clone())), all);
+    assert_eq!(rendered(&with_spec(2, spec.clone())), all);
     let older = Assignment { node: None, service_id: None, ..with_spec(2, spec.clone()) };
-    assert_eq!(told(&older), all[1..], "a view of an older manager names no node");
+    assert_eq!(rendered(&older), all[1..], "a view of an older manager names no node");
     assert_eq!(create(&cluster(), &older).labels[label::DIGEST], digest);
     spec.container.environment.insert("CLUSTER_SLOT".into(), "mine".into());
-    assert_eq!(told(&with_spec(2, spec))[3], "CLUSTER_SLOT=mine");
+    assert_eq!(rendered(&with_spec(2, spec))[3], "CLUSTER_SLOT=mine");
 }
 
 #[test]

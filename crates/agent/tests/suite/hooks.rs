@@ -50,7 +50,7 @@ fn a_task_is_running_after_its_post_start_hooks() {
     prepare(&mut rig, "two", "e2");
     rig.end(ActionKind::RunHook, ended(0, ""));
     rig.idle();
-    let status = rig.told(1).unwrap();
+    let status = rig.reported_status(1).unwrap();
     assert_eq!((status.state, status.healthy), (TaskState::Running, true));
 }
 

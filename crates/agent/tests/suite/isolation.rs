@@ -35,7 +35,7 @@ fn nothing_is_reported_before_the_containers_are_listed() {
     rig.pass(10_000);
     assert!(rig.reports.is_empty(), "silence, not bad health: {:?}", rig.reports);
     rig.observed(vec![running(1)]);
-    assert!(rig.told(1).unwrap().healthy);
+    assert!(rig.reported_status(1).unwrap().healthy);
 }
 
 #[test]
@@ -54,18 +54,18 @@ fn fault_16_nothing_is_created_or_removed_after_confirmation_ran_out() {
 #[test]
 fn an_isolated_agent_restarts_a_crashed_task_after_five_seconds() {
     let mut rig = Rig::ready(vec![up(task(1))], vec![running(1)]);
-    rig.told(1);
+    rig.reported_status(1);
     rig.pass_alone(2_500);
     rig.input(Input::ContainerChanged(exited(1, 1)));
     rig.pass_alone(2_499);
     rig.idle();
-    assert!(!rig.told(1).unwrap().healthy);
+    assert!(!rig.reported_status(1).unwrap().healthy);
     rig.pass_alone(1);
     assert!(rig.events.contains(&Event::Isolated));
     let mut second = running(1);
     second.started = 20;
     rig.done(ActionKind::Start, second);
-    let status = rig.told(1).unwrap();
+    let status = rig.reported_status(1).unwrap();
     assert_eq!((status.state, status.healthy), (TaskState::Running, true));
     assert_eq!(status.restarts_in_place, 1);
     assert_eq!(rig.reborn().agent.snapshot().unwrap().restarts_in_place, [(id(1), 1)]);
@@ -127,7 +127,7 @@ fn a_crash_is_reported_once_a_view_is_confirmed() {
     let mut rig = Rig::ready(vec![up(stateful(1))], vec![running(1)]);
     rig.pass_alone(60_000);
     rig.input(Input::ContainerChanged(exited(1, 9)));
-    rig.told(1);
+    rig.reported_status(1);
     rig.input(Input::SessionStarted);
     rig.view(vec![up(stateful(1))]);
     assert!(rig.events.contains(&Event::ViewConfirmed));
@@ -238,7 +238,7 @@ fn a_removed_container_is_not_recreated_for_the_same_task() {
 fn an_older_observation_does_not_replace_a_newer_one() {
     let mut rig = Rig::ready(vec![up(task(1))], vec![running(1)]);
     rig.input(Input::ContainerChanged(exited(1, 1)));
-    rig.told(1);
+    rig.reported_status(1);
     rig.observed(vec![running(1)]);
     rig.idle();
     assert!(rig.reports.is_empty());
@@ -282,7 +282,7 @@ fn unused_volumes_are_deleted_on_request() {
     rig.done(ActionKind::Stop, exited(1, 0));
     rig.idle();
     rig.view_with(vec![], vec![key.clone()]);
-    rig.told(1);
+    rig.reported_status(1);
     rig.end(ActionKind::Remove, ActionResult::Succeeded(None));
     rig.actions.retain(|a| a.kind() == ActionKind::RemoveVolume);
     rig.end(ActionKind::RemoveVolume, ActionResult::Succeeded(None));
@@ -321,9 +321,9 @@ fn deleting_a_volume_waits_only_for_tasks_that_mount_it() {
 #[test]
 fn a_restarted_daemon_does_not_restart_ended_tasks() {
     let mut rig = Rig::ready(vec![up(task(1))], vec![running(1)]);
-    rig.told(1);
+    rig.reported_status(1);
     rig.input(Input::ContainerChanged(exited(1, 1)));
-    assert!(rig.told(1).unwrap().state.has_ended());
+    assert!(rig.reported_status(1).unwrap().state.has_ended());
     let mut rig = rig.reborn();
     rig.observed(vec![exited(1, 1)]);
     rig.pass_alone(60_000);
@@ -334,12 +334,12 @@ fn a_restarted_daemon_does_not_restart_ended_tasks() {
 fn a_listed_state_counts_until_the_container_is_inspected() {
     let listed = |container| Container { started: 0, ..container };
     let mut rig = Rig::ready(vec![up(task(1)), up(task(2))], vec![running(1), running(2)]);
-    rig.told(1);
+    rig.reported_status(1);
     rig.observed(vec![listed(exited(1, 0)), running(2)]);
     rig.idle();
-    assert!(rig.told(1).is_none(), "it was looked at before");
+    assert!(rig.reported_status(1).is_none(), "the container was inspected before");
     rig.observed(vec![listed(exited(1, 0)), exited(2, 1)]);
-    assert_eq!(rig.state(2), TaskState::Exited { code: 1 }, "the others are told of");
+    assert_eq!(rig.state(2), TaskState::Exited { code: 1 }, "the other tasks are reported");
     // A daemon that has never listed the containers neither stops one nor creates another.
     let mut rig = alone(vec![up(task(1))]);
     rig.observed(vec![listed(running(1))]);

@@ -29,7 +29,7 @@ fn a_task_without_a_health_check_is_running_once_started() {
     rig.done(ActionKind::Create, container(1, ContainerState::Created));
     rig.done(ActionKind::Start, running(1));
     rig.idle();
-    let status = rig.told(1).unwrap();
+    let status = rig.reported_status(1).unwrap();
     assert_eq!((status.state, status.healthy), (TaskState::Running, true));
     assert!(!status.has_health_check);
     assert_eq!(status.address, Some([10, 0, 0, 1].into()));
@@ -44,7 +44,7 @@ fn a_start_observed_before_its_result_is_not_a_restart() {
         action: start,
         result: ActionResult::Succeeded(Some(running(1))),
     });
-    assert_eq!(rig.told(1).unwrap().restarts_in_place, 0);
+    assert_eq!(rig.reported_status(1).unwrap().restarts_in_place, 0);
 }
 
 #[test]
@@ -120,11 +120,11 @@ fn a_task_is_running_once_its_health_check_passes() {
     rig.end(ActionKind::CheckHealth, check(1));
     assert_eq!(rig.state(1), TaskState::Starting);
     rig.input(Input::ContainerChanged(health(Health::Healthy, running(1))));
-    let status = rig.told(1).unwrap();
+    let status = rig.reported_status(1).unwrap();
     assert_eq!((status.state, status.healthy), (TaskState::Running, true));
     assert!(status.has_health_check, "the image may have a check of which the file says nothing");
     rig.input(Input::ContainerChanged(health(Health::Unhealthy, running(1))));
-    let status = rig.told(1).unwrap();
+    let status = rig.reported_status(1).unwrap();
     assert_eq!((status.state, status.healthy), (TaskState::Running, false));
     rig.idle();
 }
@@ -208,10 +208,10 @@ fn a_replica_with_a_published_port_is_drained() {
     let mut spec = spec();
     spec.ports = vec![published(PortMode::Ingress)];
     let mut rig = Rig::ready(vec![with_spec(1, spec.clone())], vec![running(1)]);
-    rig.told(1);
+    rig.reported_status(1);
     rig.view(vec![stopped(with_spec(1, spec))]);
     rig.idle();
-    let status = rig.told(1).unwrap();
+    let status = rig.reported_status(1).unwrap();
     assert_eq!((status.state, status.healthy), (TaskState::Stopping, false));
     rig.pass_alone(1_499);
     rig.idle();
@@ -322,12 +322,12 @@ fn permanent_failures_fail_the_task_at_once() {
     rig.done(ActionKind::Create, container(1, ContainerState::Created));
     rig.end(ActionKind::Start, never("no such program"));
     assert_eq!(rig.state(1), failed("no such program"));
-    let told = Event::ActionFailed {
+    let expected = Event::ActionFailed {
         action: "start the container of task 1-0".into(),
         reason: "no such program".into(),
         will_retry: false,
     };
-    assert!(rig.events.contains(&told));
+    assert!(rig.events.contains(&expected));
     rig.pass(60_000);
     rig.idle();
     // The task is no longer in the view, so its container is removed without delay.
@@ -393,12 +393,12 @@ fn files_stay_while_a_container_may_exist() {
 
 #[test]
 fn a_start_requested_by_the_previous_daemon_may_still_happen() {
-    let told = stopped(in_state(TaskState::Preparing, task(1)));
-    let first = || Rig::ready(vec![told.clone()], vec![container(1, ContainerState::Created)]);
+    let stopping = stopped(in_state(TaskState::Preparing, task(1)));
+    let first = || Rig::ready(vec![stopping.clone()], vec![container(1, ContainerState::Created)]);
     assert_eq!(first().state(1), TaskState::Exited { code: 0 }, "no daemon was before it");
     let mut rig = first().reborn();
     rig.observed(vec![container(1, ContainerState::Created)]);
-    rig.view(vec![told]);
+    rig.view(vec![stopping]);
     assert_eq!(rig.state(1), TaskState::Preparing);
     rig.input(Input::ContainerChanged(running(1)));
     rig.done(ActionKind::Stop, exited(1, 0));
@@ -414,15 +414,15 @@ fn the_agent_runs_the_health_check_before_the_engine() {
     rig.idle();
     rig.pass_alone(250);
     rig.end(ActionKind::CheckHealth, check(0));
-    let status = rig.told(1).unwrap();
+    let status = rig.reported_status(1).unwrap();
     assert_eq!((status.state, status.healthy), (TaskState::Running, true));
     rig.pass(5_000);
     rig.idle();
     let mut next = rig.reborn();
     next.observed(vec![health(Health::Starting, running(1))]);
-    assert!(next.told(1).unwrap().healthy, "the next daemon knows it");
+    assert!(next.reported_status(1).unwrap().healthy, "the next daemon knows it");
     rig.input(Input::ContainerChanged(health(Health::Unhealthy, running(1))));
-    assert!(!rig.told(1).unwrap().healthy, "what the engine says later counts");
+    assert!(!rig.reported_status(1).unwrap().healthy, "the engine's later verdict counts");
 }
 
 #[test]

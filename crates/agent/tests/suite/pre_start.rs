@@ -151,7 +151,7 @@ fn a_running_step_of_a_stopped_task_is_stopped_first() {
     rig.view(vec![stopped(with_steps())]);
     let stop = rig.only(ActionKind::Stop);
     assert_eq!(stop.container(), Some(&ContainerId("s1".into())));
-    assert!(rig.told(1).is_none_or(|s| !s.state.has_ended()));
+    assert!(rig.reported_status(1).is_none_or(|s| !s.state.has_ended()));
     rig.input(Input::ActionFinished {
         action: stop,
         result: ActionResult::Succeeded(Some(ended(1, 143))),

@@ -97,7 +97,7 @@ struct World {
     answers: Vec<Input>,
     looks: Vec<Input>,
     reports: Vec<(u64, model::Report)>,
-    told: BTreeMap<TaskId, TaskState>,
+    reported: BTreeMap<TaskId, TaskState>,
     made: BTreeSet<TaskId>,
     /// Prepared commands, with the run of the container that they belong to.
     hooks: BTreeMap<String, Ran>,
@@ -121,7 +121,7 @@ impl World {
             answers: vec![],
             looks: vec![],
             reports: vec![],
-            told: BTreeMap::new(),
+            reported: BTreeMap::new(),
             made: BTreeSet::new(),
             hooks: BTreeMap::new(),
             ended: BTreeSet::new(),
@@ -180,7 +180,7 @@ impl World {
 
     fn take_report(&mut self, number: u64, report: model::Report) {
         for status in &report.statuses {
-            let before = self.told.insert(status.task, status.state.clone());
+            let before = self.reported.insert(status.task, status.state.clone());
             let before = before.unwrap_or_default();
             assert!(status.state.rank() >= before.rank(), "back from {before} to {}", status.state);
             assert!(!before.has_ended() || before == status.state, "ended twice: {before}");
@@ -341,7 +341,7 @@ impl World {
         self.reports.clear();
         // Observations that are not in the saved view are made again. The cluster's records remain.
         let known = |id: &TaskId| known.get(id).map(|state| (*id, state.clone()));
-        self.told = self.told.keys().filter_map(known).collect();
+        self.reported = self.reported.keys().filter_map(known).collect();
         let there: BTreeSet<TaskId> = self.containers.values().map(|c| c.task).collect();
         for gone in self.made.difference(&there).copied().collect::<Vec<_>>() {
             self.forget_unseen(gone);

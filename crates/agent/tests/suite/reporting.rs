@@ -43,7 +43,7 @@ fn lost_and_unanswered_reports_are_repeated() {
 #[test]
 fn a_new_session_gets_a_complete_report() {
     let mut rig = Rig::ready(vec![up(1), up(2)], vec![running(1), running(2)]);
-    rig.told(1);
+    rig.reported_status(1);
     rig.pass(60_000);
     assert!(rig.reports.is_empty(), "nothing changed");
     rig.input(Input::SessionStarted);
@@ -60,14 +60,14 @@ fn ended_tasks_are_reported_once() {
 #[test]
 fn memory_usage_alone_is_reported_periodically() {
     let mut rig = Rig::ready(vec![up(1)], vec![running(1)]);
-    rig.told(1);
+    rig.reported_status(1);
     let used = |n: u64| Input::MemoryUsage(vec![(ContainerId("c1".into()), n << 24)]);
     rig.pass(30_000);
     rig.input(used(1));
-    assert_eq!(rig.told(1).unwrap().memory_used, 1 << 24);
+    assert_eq!(rig.reported_status(1).unwrap().memory_used, 1 << 24);
     rig.input(used(2));
     rig.pass(29_000);
     assert!(rig.reports.is_empty());
     rig.pass(1_000);
-    assert_eq!(rig.told(1).unwrap().memory_used, 2 << 24);
+    assert_eq!(rig.reported_status(1).unwrap().memory_used, 2 << 24);
 }

@@ -270,7 +270,7 @@ impl Rig {
     }
 
     /// Acknowledges every report. Returns the last reported status of a task.
-    pub(crate) fn told(&mut self, n: u64) -> Option<TaskStatus> {
+    pub(crate) fn reported_status(&mut self, n: u64) -> Option<TaskStatus> {
         let mut last = None;
         while !self.reports.is_empty() {
             let (number, report) = self.reports.remove(0);
@@ -282,6 +282,6 @@ impl Rig {
     }
 
     pub(crate) fn state(&mut self, n: u64) -> TaskState {
-        self.told(n).expect("something was reported").state
+        self.reported_status(n).expect("something was reported").state
     }
 }

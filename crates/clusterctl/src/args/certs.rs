@@ -13,7 +13,7 @@ pub(crate) enum Certs {
     Renew {
         /// Host name
         host: String,
-        /// Return without waiting
+        /// Do not wait for the certificate
         #[arg(short, long)]
         detach: bool,
     },
@@ -24,13 +24,13 @@ pub(crate) struct AcmeAccount {
     /// Register with this contact address, and agree to the issuer's terms of service
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) email: Option<String>,
-    /// Directory of the issuer [default: the current one, or Let's Encrypt]
+    /// ACME directory URL [default: the configured URL, or Let's Encrypt]
     #[arg(long, value_name = "URL", requires = "email")]
     pub(crate) directory: Option<String>,
     /// Root certificates of a private issuer's own HTTPS server, in PEM [default: those of the system]
     #[arg(long, value_name = "FILE", requires = "email")]
     pub(crate) ca_file: Option<PathBuf>,
-    /// Kind of certificate that the issuer offers, such as shortlived; '' for its default
+    /// ACME certificate profile, such as shortlived; '' for the issuer's default
     #[arg(long, value_name = "NAME", requires = "email")]
     pub(crate) acme_profile: Option<String>,
     /// Key ID for External Account Binding

@@ -14,17 +14,17 @@ pub(crate) struct Init {
     #[arg(long)]
     pub(crate) name: Option<String>,
     /// Container network across hosts
-    #[arg(long, value_name = "CARRIER", help = MESH_HELP, default_value = "encrypted", value_parser = ["encrypted", "direct", "none"])]
+    #[arg(long, value_name = "MODE", help = MESH_HELP, default_value = "encrypted", value_parser = ["encrypted", "direct", "none"])]
     pub(crate) mesh: String,
     /// Address range of containers [default: 10.128.0.0/10]
-    #[arg(long, value_name = "RANGE")]
+    #[arg(long, value_name = "CIDR")]
     pub(crate) pool: Option<String>,
 }
 
 #[derive(Debug, ClapArgs)]
 pub(crate) struct Join {
     /// Addresses of managers, such as 10.0.0.1 or 10.0.0.1:7070
-    #[arg(required = true, value_name = "MEMBER")]
+    #[arg(required = true, value_name = "MANAGER")]
     pub(crate) members: Vec<String>,
     /// File with the join token; `-` for standard input
     #[arg(long, value_name = "FILE", required_unless_present = "token")]
@@ -78,7 +78,7 @@ pub(crate) struct Backup {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Context {
-    /// Create a context; run this on a node
+    /// Create a context for remote access (run on a cluster node)
     #[command(alias = "create")]
     New {
         /// Name of the context and of its client certificate
@@ -99,12 +99,12 @@ pub(crate) enum Context {
     Ls,
     /// Set the default context; `local` selects the daemon of this host
     Use {
-        /// Name
+        /// Context name
         name: String,
     },
     /// Delete a context
     Rm {
-        /// Name
+        /// Context name
         name: String,
     },
 }
@@ -119,10 +119,14 @@ pub(crate) struct Nodes {
 pub(crate) enum NodeAction {
     /// List nodes
     Ls,
-    /// Show a node in full
-    Inspect { node: String },
+    /// Show the details of a node
+    Inspect {
+        /// Node name
+        node: String,
+    },
     /// Move all replicas away from a node and schedule none on it
     Drain {
+        /// Node name
         node: String,
         /// Do not ask before stopping services whose volumes are on the node
         #[arg(short, long)]
@@ -132,29 +136,47 @@ pub(crate) enum NodeAction {
         detach: bool,
     },
     /// Schedule no new replicas on a node
-    Pause { node: String },
+    Pause {
+        /// Node name
+        node: String,
+    },
     /// Schedule replicas on a drained or paused node again
-    Activate { node: String },
+    Activate {
+        /// Node name
+        node: String,
+    },
     /// Set or remove labels
     #[command(override_usage = "clusterctl nodes label NODE KEY=VALUE|KEY- ...")]
     Label {
+        /// Node name
         node: String,
+        /// KEY=VALUE sets a label, KEY- removes it
         #[arg(required = true, value_name = "KEY=VALUE|KEY-", value_parser = label)]
         labels: Vec<Label>,
     },
     /// Turn a worker into a manager
-    Promote { node: String },
+    Promote {
+        /// Node name
+        node: String,
+    },
     /// Turn a manager into a worker
-    Demote { node: String },
+    Demote {
+        /// Node name
+        node: String,
+    },
     /// Remove a node from the cluster
     Rm {
+        /// Node name
         node: String,
         /// Remove the node even if it is ready
         #[arg(long)]
         force: bool,
     },
     /// Set the number of voting managers: an odd number up to 7
-    Voters { count: u32 },
+    Voters {
+        /// Number of voters: 1, 3, 5 or 7
+        count: u32,
+    },
 }
 
 /// A change of one label.

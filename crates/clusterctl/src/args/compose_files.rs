@@ -4,7 +4,7 @@ use clap::Args as ClapArgs;
 use std::path::PathBuf;
 
 // `project` reads these variables, because an environment file may set them as well.
-const FILES_HELP: &str = "Compose files; later ones override earlier ones; `-` for standard input [env: COMPOSE_FILE; default: those of this folder]";
+const FILES_HELP: &str = "Compose files; later ones override earlier ones; `-` for standard input [env: COMPOSE_FILE; default: the Compose files in this folder]";
 const ENV_FILES_HELP: &str =
     "Files with variables for interpolation, instead of `.env` [env: COMPOSE_ENV_FILES]";
 const PROFILES_HELP: &str = "Enable a profile [env: COMPOSE_PROFILES]";

@@ -12,7 +12,7 @@ pub(crate) struct Jobs {
 pub(crate) enum JobAction {
     /// List scheduled jobs with their next run and last result (the default)
     Ls,
-    /// List the runs that the cluster keeps; `clusterctl logs RUN` shows their output
+    /// List recent runs; `clusterctl logs RUN` shows their output
     History {
         /// Scheduled jobs [default: all]
         #[arg(value_name = "JOB")]

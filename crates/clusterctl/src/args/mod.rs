@@ -66,7 +66,7 @@ pub(crate) struct GlobalOptions {
     /// Context of a remote cluster
     #[arg(long, global = true, value_name = "NAME", help = CONTEXT_HELP)]
     pub(crate) context: Option<String>,
-    /// Project name [default: that of the Compose file in this folder, or the only deployed project]
+    /// Project name [default: from the Compose file in this folder, or the only deployed project]
     #[arg(short, long, global = true, value_name = "NAME", alias = "project-name")]
     pub(crate) project: Option<String>,
     /// Print JSON
@@ -119,7 +119,7 @@ pub(crate) enum Command {
     Scale(Scale),
     /// Show, pause, resume or undo roll-outs
     Rollout(Rollout),
-    /// Replace the replicas of services one by one, without changing them
+    /// Replace the replicas of services one by one, with the same configuration
     Restart(Restart),
     /// List scheduled jobs and their runs, or start a run
     #[command(alias = "job")]
@@ -145,9 +145,9 @@ pub(crate) enum Command {
     Network(Network),
     /// Run a one-off command in a new container of a service
     Run(Run),
-    /// Show a project, service, replica or node in full, as JSON
+    /// Show the details of a project, service, replica or node as JSON
     Inspect(Inspect),
-    /// Show what happened in the cluster
+    /// Show cluster events
     Events(Events),
     /// Show the health of the cluster and the consequences of losing a node
     Status,
@@ -162,7 +162,7 @@ pub(crate) enum Command {
     Version,
     /// Print a shell completion script
     Completion {
-        /// Shell
+        /// Shell to generate the script for
         shell: clap_complete::Shell,
     },
     #[command(flatten)]
@@ -179,7 +179,7 @@ pub(crate) struct Check {
     /// Fail unless every key is honoured or emulated
     #[arg(long)]
     pub(crate) strict: bool,
-    /// Number of nodes that can run a service [default: several]
+    /// Assume that this many nodes can run a service [default: more than one]
     #[arg(long, value_name = "COUNT")]
     pub(crate) nodes: Option<usize>,
 }
@@ -203,11 +203,11 @@ pub(crate) enum ContentAction {
         /// File with the content; `-` for standard input
         file: PathBuf,
     },
-    /// List names, and the services that use them
+    /// List secrets or configs, and the services that use them
     Ls,
     /// Remove a secret or config that no service uses
     Rm {
-        /// Name
+        /// Name of the secret or config
         name: String,
     },
 }
@@ -249,7 +249,7 @@ pub(crate) struct Ps {
     /// Services or replicas to list [default: all]
     #[arg(value_name = "SERVICE")]
     pub(crate) services: Vec<String>,
-    /// Include ended replicas
+    /// Include stopped replicas
     #[arg(short, long)]
     pub(crate) all: bool,
 }
@@ -286,7 +286,7 @@ pub(crate) enum RolloutAction {
     },
     /// Resume paused roll-outs
     Resume(RolloutServices),
-    /// Roll back to the previous release; name services to undo roll-outs that have ended
+    /// Roll back to the previous release; to undo a finished roll-out, name its service
     Undo(RolloutServices),
 }
 
@@ -346,7 +346,7 @@ fn tail(text: &str) -> Result<i64, String> {
 
 #[derive(Debug, ClapArgs)]
 pub(crate) struct Exec {
-    /// Pass standard input on; the default if it is not a terminal, or with a terminal in the replica
+    /// Attach standard input; the default if it is not a terminal, or if a terminal is allocated
     #[arg(short, long)]
     pub(crate) interactive: bool,
     /// Allocate a terminal; the default if standard input and output are terminals
@@ -437,7 +437,7 @@ pub(crate) struct Run {
     /// Working directory
     #[arg(short, long)]
     pub(crate) workdir: Option<String>,
-    /// Pass standard input on; the default if it is a file, a pipe or a terminal
+    /// Attach standard input; the default if it is a file, a pipe or a terminal
     #[arg(short, long)]
     pub(crate) interactive: bool,
     /// Allocate a terminal; the default if standard input and output are terminals
@@ -448,7 +448,7 @@ pub(crate) struct Run {
     pub(crate) no_tty: bool,
     /// Service whose image and configuration to use
     pub(crate) service: String,
-    /// Command and its arguments [default: the service's]
+    /// Command and its arguments [default: the service's command]
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     pub(crate) command: Vec<String>,
 }
@@ -471,7 +471,7 @@ pub(crate) struct Events {
 
 #[derive(Debug, ClapArgs)]
 pub(crate) struct Down {
-    /// Project, as with --project
+    /// Project to remove (same as --project)
     #[arg(value_name = "PROJECT", conflicts_with = "project")]
     pub(crate) name: Option<String>,
     /// Delete the project's named volumes and their data

@@ -7,7 +7,7 @@ pub(crate) enum Volume {
     /// List volumes with their node, size and state
     #[command(alias = "list")]
     Ls,
-    /// Show a volume in full, as JSON
+    /// Show the details of a volume as JSON
     Inspect {
         /// Volume, such as `shop_pgdata` or `shop/pgdata`
         volume: String,
@@ -25,7 +25,7 @@ pub(crate) enum Volume {
         /// Node and Docker volume, such as `host1:shop_pgdata`
         #[arg(value_name = "NODE:NAME", value_parser = node_volume)]
         source: (String, String),
-        /// Use it as this volume [default: the project and volume in its labels]
+        /// Name in the cluster [default: from the Docker volume's labels]
         #[arg(long = "as", value_name = "PROJECT/VOLUME")]
         volume: Option<String>,
     },

@@ -154,7 +154,7 @@ impl Session {
 
     /// Returns the project of the Compose files given by flags, or found in this folder.
     pub(crate) fn project_of_folder(&self) -> Result<Option<String>, Failure> {
-        project::name_of_folder(&self.global.compose_files)
+        project::resolve_name(&self.global.compose_files)
     }
 
     /// Returns the project that a list is restricted to; empty for all projects.

@@ -164,7 +164,7 @@ pub(crate) fn select(
 
 /// Returns the project name of the given Compose files, of those in this folder, or of `COMPOSE_PROJECT_NAME`. `None`
 /// if none of them exists.
-pub(crate) fn name_of_folder(selected: &args::ComposeFiles) -> Result<Option<String>, Failure> {
+pub(crate) fn resolve_name(selected: &args::ComposeFiles) -> Result<Option<String>, Failure> {
     let here = current_folder()?;
     let environment = environment();
     let usual = dotenv(&selected.env_files, &here, &here, &environment)?;

@@ -183,8 +183,8 @@ fn attack_11_hostile_files_need_little_memory() {
         (format!("x: {}", "[".repeat(500_000)), "levels deep"),
     ] {
         sandbox.write("compose.yaml", &text);
-        let (code, said) = check_within(&sandbox, 160 * 1024);
-        assert_eq!(code, Some(1), "{said}");
-        assert!(said.contains(expected), "{said}");
+        let (code, stderr_text) = check_within(&sandbox, 160 * 1024);
+        assert_eq!(code, Some(1), "{stderr_text}");
+        assert!(stderr_text.contains(expected), "{stderr_text}");
     }
 }

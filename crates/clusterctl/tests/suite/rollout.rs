@@ -98,8 +98,8 @@ fn a_pause_returns_at_once() {
     assert_eq!(sent.services, ["web"]);
     assert!(sent.request.is_some(), "retries have the same id");
     let ran = sandbox.run("--json rollout pause -p shop");
-    let said: Value = serde_json::from_str(&ran.stdout).expect("a document");
-    assert_eq!((&said["index"], &said["services"][0]), (&10.into(), &"web".into()));
+    let printed: Value = serde_json::from_str(&ran.stdout).expect("a document");
+    assert_eq!((&printed["index"], &printed["services"][0]), (&10.into(), &"web".into()));
     assert!(asked(&fake).services.is_empty(), "all of the project");
 }
 

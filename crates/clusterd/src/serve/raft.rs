@@ -1,4 +1,4 @@
-//! The log's gRPC service on the control port.
+//! The Raft gRPC service on the control port.
 
 use crate::node::NodeContext;
 use consensus::RaftService;
@@ -10,7 +10,7 @@ use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service, http};
 use tonic::server::NamedService;
 
-/// Forwards calls to the log while this node is a manager, and returns an error otherwise.
+/// Forwards calls to the Raft service while this node is a manager, and returns an error otherwise.
 #[derive(Clone)]
 pub(crate) struct RaftGateway {
     pub(crate) node: Arc<NodeContext>,

@@ -69,17 +69,17 @@ pub(crate) fn lazy_channel(
 /// Connects within [`CONNECT_TIMEOUT`].
 ///
 /// Tonic polls this future only while a call waits for the channel. If an earlier caller gave up, the attempt
-/// may be resumed much later, and its error would not describe the current state. Such an attempt is
-/// repeated.
+/// may be resumed much later, and its error would not describe the current state. This function then
+/// connects again.
 async fn connect_for_waiting_call<T, F>(connect: impl Fn() -> F) -> io::Result<T>
 where
     F: Future<Output = io::Result<T>>,
 {
     loop {
-        let mut old = pin!(tokio::time::sleep(CONNECT_TIMEOUT + MAX_WAKE_DELAY));
+        let mut stale_deadline = pin!(tokio::time::sleep(CONNECT_TIMEOUT + MAX_WAKE_DELAY));
         let connected = tokio::time::timeout(CONNECT_TIMEOUT, connect()).await;
         let connected = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-        if connected.is_ok() || futures::poll!(old.as_mut()).is_pending() {
+        if connected.is_ok() || futures::poll!(stale_deadline.as_mut()).is_pending() {
             return connected;
         }
     }

@@ -34,7 +34,7 @@ impl Reader<'_> {
                     fields.entries.insert(key, entry);
                     self.report_key(entry, *support, section, parent_key);
                 }
-                None => self.log_unknown_key(entry, section),
+                None => self.reject_unknown_key(entry, section),
             }
         }
         fields
@@ -196,7 +196,7 @@ impl Reader<'_> {
         format!("{}.{key}", self.section_path)
     }
 
-    fn log_unknown_key(&mut self, entry: &Entry, section: Section) {
+    fn reject_unknown_key(&mut self, entry: &Entry, section: Section) {
         // Docker Compose checks the keys of disabled services too.
         let was_muted = self.log.set_muted(false);
         let key = sanitize(&entry.key);

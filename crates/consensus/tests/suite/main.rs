@@ -1,4 +1,4 @@
-//! Tests of whole members over real sockets on loopback. The helper that starts and stops them is `test_cluster`.
+//! Tests of Raft members that communicate over loopback sockets. `test_cluster` starts and stops the members.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod process_kill;

@@ -212,8 +212,8 @@ async fn a_member_with_a_new_address_is_reached_by_the_same_leader() {
     cluster.start(moved).await.unwrap();
     cluster.reconcile(&all, &BTreeSet::new()).await;
     cluster.log(leader).propose(set_label("k", "moved"), None).await.unwrap();
-    let told = |c: &Cluster| label_value(c.log(moved), "k") == Some("moved".to_owned());
-    cluster.wait_until("the member at its new address has the entry", told).await;
+    let has_entry = |c: &Cluster| label_value(c.log(moved), "k") == Some("moved".to_owned());
+    cluster.wait_until("the member at its new address has the entry", has_entry).await;
     assert_eq!(cluster.leader().await, leader, "nobody had to be elected for it");
 }
 

@@ -308,9 +308,13 @@ mod tests {
             (EXITED, "Exited (137) 2 hours ago", exited(137), Health::Unchecked),
             (CREATED, "Created", ContainerState::Created, Health::Unchecked),
         ] {
-            let told = container_from_summary(&summary(state, status)).expect(status);
-            assert_eq!((told.state, told.health, told.started), (phase, health, 0), "{status}");
-            assert_eq!((told.cluster.0.as_str(), told.task.index), ("c", 7));
+            let parsed = container_from_summary(&summary(state, status)).expect(status);
+            assert_eq!(
+                (parsed.state, parsed.health, parsed.started),
+                (phase, health, 0),
+                "{status}"
+            );
+            assert_eq!((parsed.cluster.0.as_str(), parsed.task.index), ("c", 7));
         }
     }
 }

@@ -146,7 +146,7 @@ async fn detects_containers_killed_or_removed_by_others() {
         }
     }
     harness
-        .wait_until("both ends are told", |harness| {
+        .wait_until("both exits are reported", |harness| {
             harness.state(1).has_ended() && harness.state(2).has_ended()
         })
         .await;

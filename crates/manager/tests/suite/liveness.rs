@@ -62,13 +62,13 @@ fn fault_08_a_broken_link_is_told_and_costs_nothing() {
     world.deaf.insert((3, 4), world.now);
     world.run(30_000);
     assert_eq!(world.readiness(4), Ready);
-    assert_eq!(world.said.iter().filter(|o| matches!(o, Output::Event(_))).count(), 1);
-    assert!(world.said.contains(&Output::Event(Event::LinkBroken { node: NodeId(4) })));
+    assert_eq!(world.outputs.iter().filter(|o| matches!(o, Output::Event(_))).count(), 1);
+    assert!(world.outputs.contains(&Output::Event(Event::LinkBroken { node: NodeId(4) })));
     let link = |by| BrokenLink { manager: NodeId(by), node: NodeId(4) };
     assert_eq!(world.manager.broken_links(model::Time(world.now)), [link(1), link(3)]);
     world.returns(4);
     world.run(31_000);
-    assert!(world.said.contains(&Output::Event(Event::LinkRestored { node: NodeId(4) })));
+    assert!(world.outputs.contains(&Output::Event(Event::LinkRestored { node: NodeId(4) })));
     assert_eq!(world.manager.broken_links(model::Time(world.now)), []);
 }
 
@@ -84,7 +84,7 @@ fn a_returning_node_heard_late_by_one_manager_has_no_broken_link() {
     world.returns(3);
     world.run(30_000);
     assert_eq!(world.events(), Vec::<String>::new());
-    assert!(!world.said.iter().any(|o| matches!(o, Output::TransferLeadership { .. })));
+    assert!(!world.outputs.iter().any(|o| matches!(o, Output::TransferLeadership { .. })));
 }
 
 /// The leader misses a voter that another voter hears. Leadership moves to the latter.
@@ -95,15 +95,16 @@ fn leadership_moves_to_a_voter_that_hears_all_nodes() {
     world.deaf.insert((2, 4), world.now);
     world.cut.insert(3, world.now);
     world.run(14_000);
-    let moved =
-        |world: &World| world.said.iter().any(|o| matches!(o, Output::TransferLeadership { .. }));
+    let moved = |world: &World| {
+        world.outputs.iter().any(|o| matches!(o, Output::TransferLeadership { .. }))
+    };
     assert!(!moved(&world), "manager 2 misses node 4, so it would not lead better");
     world.returns(4);
     world.run(15_000);
-    assert!(world.said.contains(&Output::TransferLeadership { to: NodeId(2) }));
+    assert!(world.outputs.contains(&Output::TransferLeadership { to: NodeId(2) }));
     world.run(60_000);
     assert_eq!(
-        world.said.iter().filter(|o| matches!(o, Output::TransferLeadership { .. })).count(),
+        world.outputs.iter().filter(|o| matches!(o, Output::TransferLeadership { .. })).count(),
         1
     );
 }
@@ -237,7 +238,7 @@ fn an_absent_node_is_not_lost_while_its_host_answers() {
     world.answers = true;
     world.run(69_000);
     assert_eq!(world.readiness(4), Suspect);
-    assert!(world.said.contains(&Output::Probe { node: NodeId(4) }));
+    assert!(world.outputs.contains(&Output::Probe { node: NodeId(4) }));
     world.answers = false;
     world.run(69_900);
     assert_eq!(world.readiness(4), Suspect);
@@ -289,19 +290,19 @@ fn rejected_verdicts_are_proposed_again() {
 #[test]
 fn a_changed_membership_is_requested_at_once_and_periodically() {
     let mut world = World::leading(&THREE);
-    let said = |world: &World| {
+    let outputs = |world: &World| {
         let voters = |o: &Output| match o {
             Output::SetMembership { voters, learners } => Some((voters.len(), learners.len())),
             _ => None,
         };
-        world.said.iter().filter_map(voters).collect::<Vec<_>>()
+        world.outputs.iter().filter_map(voters).collect::<Vec<_>>()
     };
-    assert_eq!(said(&world), [(1, 2)]);
+    assert_eq!(outputs(&world), [(1, 2)]);
     let to = [1, 2, 3].map(NodeId).into();
     world.apply(Command::Plan(vec![model::Change::SetVoters { from: [NodeId(1)].into(), to }]));
-    assert_eq!(said(&world), [(1, 2), (3, 0)]);
+    assert_eq!(outputs(&world), [(1, 2), (3, 0)]);
     world.run(11_500);
-    assert_eq!(said(&world), [(1, 2), (3, 0), (3, 0)]);
+    assert_eq!(outputs(&world), [(1, 2), (3, 0), (3, 0)]);
 }
 
 /// All managers were isolated from each other for long. Once the network is back, silence from before does
@@ -363,7 +364,7 @@ fn a_leader_with_a_quorum_judges_even_if_desired_voters_are_gone() {
 #[test]
 fn the_applied_index_ignores_lost_nodes() {
     let mut world = World::leading(&[Manager, Manager, Worker]);
-    assert_eq!(world.manager.index_applied_by_all(9), 0, "the others have said nothing");
+    assert_eq!(world.manager.index_applied_by_all(9), 0, "the other nodes have reported no index");
     let says = |world: &mut World, n: u64, acts_on: u64| {
         world.input(Input::Heartbeat {
             from: NodeId(n),

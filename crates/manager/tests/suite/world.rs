@@ -78,7 +78,7 @@ pub(crate) struct World {
     /// Whether probed hosts answer.
     pub(crate) answers: bool,
     /// All outputs except proposals.
-    pub(crate) said: Vec<Output>,
+    pub(crate) outputs: Vec<Output>,
     /// Rejects verdicts. Plans are always rejected.
     pub(crate) log_stuck: bool,
 }
@@ -106,7 +106,7 @@ impl World {
             contact: Duration::MAX,
             cut: BTreeMap::new(),
             answers: false,
-            said: Vec::new(),
+            outputs: Vec::new(),
             log_stuck: false,
         };
         world.applied();
@@ -153,10 +153,10 @@ impl World {
                 }
                 Output::Probe { node } => {
                     let answers = self.answers;
-                    self.said.push(Output::Probe { node });
+                    self.outputs.push(Output::Probe { node });
                     self.input(Input::ProbeFinished { node, answered: answers });
                 }
-                other => self.said.push(other),
+                other => self.outputs.push(other),
             }
         }
     }
@@ -223,6 +223,6 @@ impl World {
             Output::Event(e) => Some(format!("{e:?}")),
             _ => None,
         };
-        self.said.iter().filter_map(event).collect()
+        self.outputs.iter().filter_map(event).collect()
     }
 }

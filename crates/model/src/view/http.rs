@@ -171,8 +171,8 @@ impl State {
         let usual = [HTTP_PORT, HTTPS_PORT];
         let silent = self.nodes.is_empty()
             || self.nodes.values().any(|node| node.info.http_ports.is_empty());
-        let said = self.nodes.values().flat_map(|node| node.info.http_ports.iter().copied());
-        said.chain(usual.into_iter().filter(|_| silent)).collect()
+        let reported = self.nodes.values().flat_map(|node| node.info.http_ports.iter().copied());
+        reported.chain(usual.into_iter().filter(|_| silent)).collect()
     }
 
     /// Refuses a deploy if another service has the same HTTP rule, or if a service publishes a port that the

@@ -64,7 +64,7 @@ fn http_ports_follow_the_configuration_of_nodes() {
     let why = refused(log.apply(with(80)));
     assert!(
         matches!(why, Refusal::PortSharedForHttp { port: 80, .. }),
-        "node 2 has not said: {why}"
+        "node 2 has not reported: {why}"
     );
     log.apply(tell(2, &[8080, 9443]));
     for taken in [8080, 8443, 9443] {

@@ -34,8 +34,8 @@ fn parses_and_formats_address_ranges() {
     assert!(!pool.overlaps("172.30.0.0/24".parse().unwrap()));
     assert!("0.0.0.0/0".parse::<Subnet>().unwrap().overlaps(pool));
     for wrong in ["10.128.0.0", "10.128.0.1/10", "10.128.0.0/33", "10.128.0/10", "::/0", "a/1"] {
-        let said = wrong.parse::<Subnet>().unwrap_err().to_string();
-        assert!(said.contains(wrong) && said.contains("10.128.0.0/10"), "{said}");
+        let error = wrong.parse::<Subnet>().unwrap_err().to_string();
+        assert!(error.contains(wrong) && error.contains("10.128.0.0/10"), "{error}");
     }
 }
 

@@ -108,6 +108,6 @@ fn removed_node_is_no_longer_listed_as_renumbered() {
     assert_eq!(removed, Outcome::Done);
     assert!(
         log.state.cluster.as_ref().unwrap().renumbered_managers.is_empty(),
-        "it is told that it was removed"
+        "the node learns of its removal"
     );
 }

@@ -54,7 +54,7 @@ fn only_serving_tasks_get_new_connections() {
         readiness: Readiness::Ready,
     }]));
     log.apply(Command::Plan(vec![Change::StopTask { task, cause: Cause::ScaledDown }]));
-    assert_eq!(serving(&log), [(NodeId(2), false)], "told to stop: open connections may finish");
+    assert_eq!(serving(&log), [(NodeId(2), false)], "stopping: open connections may finish");
     log.report(2, task, TaskState::Exited { code: 0 }, false);
     assert_eq!(serving(&log), []);
 }
@@ -128,8 +128,9 @@ fn udp_routes_are_separate_and_proxy_protocol_is_marked() {
     log.report(1, task, TaskState::Running, true);
     let view = log.state.view_for(NodeId(1), &log.state.cluster_view());
     let shown = |routes: &[model::PortRoute]| -> Vec<(u16, Vec<bool>)> {
-        let told = |r: &model::PortRoute| r.backends.iter().map(|b| b.proxy_protocol).collect();
-        routes.iter().map(|r| (r.port.published, told(r))).collect()
+        let uses_proxy_protocol =
+            |r: &model::PortRoute| r.backends.iter().map(|b| b.proxy_protocol).collect();
+        routes.iter().map(|r| (r.port.published, uses_proxy_protocol(r))).collect()
     };
     assert_eq!(shown(&view.tcp_routes), [(8080, vec![true]), (53, vec![true])]);
     assert_eq!(shown(&view.udp_routes), [(53, vec![false])]);

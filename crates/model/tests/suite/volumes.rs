@@ -41,15 +41,15 @@ fn home(log: &mut Log, node: u64) -> Option<NodeId> {
 
 #[test]
 fn task_that_ended_quickly_may_have_written_data() {
-    for (told_to_stop, holds) in [(false, true), (true, false)] {
+    for (is_stopped, holds) in [(false, true), (true, false)] {
         let mut log = log(ServiceMode::Replicated { replicas: None }, false);
         home(&mut log, 2);
         let task = log.create("shop", "db", 1, 2).unwrap();
-        if told_to_stop {
+        if is_stopped {
             log.apply(Command::Plan(vec![Change::StopTask { task, cause: Cause::MissingReplica }]));
         }
         log.report(2, task, TaskState::Exited { code: 0 }, false);
-        assert_eq!(log.state.volumes[&data()].may_hold_data, holds, "told to stop: {told_to_stop}");
+        assert_eq!(log.state.volumes[&data()].may_hold_data, holds, "stopped: {is_stopped}");
     }
 }
 
@@ -57,7 +57,7 @@ fn task_that_ended_quickly_may_have_written_data() {
 fn external_volume_can_be_reassigned_until_it_is_used() {
     let mut ordinary = log(ServiceMode::Replicated { replicas: None }, false);
     assert_eq!(home(&mut ordinary, 1), Some(NodeId(1)));
-    assert_eq!(home(&mut ordinary, 2), Some(NodeId(1)), "what was begun there may hold data");
+    assert_eq!(home(&mut ordinary, 2), Some(NodeId(1)), "the first home may hold data");
     let mut external = log(ServiceMode::Replicated { replicas: None }, true);
     assert_eq!(home(&mut external, 1), Some(NodeId(1)));
     assert_eq!(home(&mut external, 2), Some(NodeId(2)));
@@ -156,9 +156,9 @@ fn scaling_a_service_with_a_volume_requires_replicas_in_the_file() {
         let why = crate::common::refused(one.apply(scale(3)));
         assert!(matches!(why, Refusal::MultipleVolumeWriters { .. }), "from {from}: {why:?}");
     }
-    let mut said = log(ServiceMode::Replicated { replicas: Some(2) }, false);
+    let mut declared = log(ServiceMode::Replicated { replicas: Some(2) }, false);
     for count in [3, 1, 3] {
-        assert!(matches!(said.apply(scale(count)), Outcome::Accepted { .. }), "{count}");
+        assert!(matches!(declared.apply(scale(count)), Outcome::Accepted { .. }), "{count}");
     }
 }
 

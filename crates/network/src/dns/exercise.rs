@@ -53,13 +53,13 @@ pub fn question(bytes: &[u8]) {
         Action::Answer(answer, max_bytes) => send(max_bytes, &answer),
         Action::Forward(query) => {
             let upstream_query = upstream_query(query.queries[0].clone(), DnssecFlags::of(&query));
-            assert!(upstream_query.to_vec().is_ok(), "what was asked cannot be asked again");
+            assert!(upstream_query.to_vec().is_ok(), "the upstream query cannot be encoded");
             send(query.max_payload(), &empty_reply(&query, ResponseCode::ServFail));
         }
     }
 }
 
-/// Handles an answer of another name server to the question that it repeats.
+/// Handles `bytes` as an upstream server's response. The matching query is built from its question section.
 pub fn answer(bytes: &[u8]) {
     let Ok(sent) = Message::from_vec(bytes) else { return };
     let Some(query) = sent.queries.first() else { return };

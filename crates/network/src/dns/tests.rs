@@ -12,17 +12,17 @@ fn question(name: &str, kind: RecordType) -> Message {
     message
 }
 
-fn verdict(query: &Message, rotation: usize) -> Action {
+fn action_for(query: &Message, rotation: usize) -> Action {
     handle_query(&names(3), CALLER, &query.to_vec().unwrap(), rotation)
 }
 
 /// Returns the response code with the addresses or names.
 fn answer(name: &str, kind: RecordType) -> (ResponseCode, Vec<String>) {
-    let Action::Answer(answer, _) = verdict(&question(name, kind), 0) else {
+    let Action::Answer(answer, _) = action_for(&question(name, kind), 0) else {
         panic!("{name} is not answered")
     };
     assert_eq!(answer.metadata.id, 7);
-    assert!(answer.answers.iter().all(|r| r.ttl == 1), "kept for long");
+    assert!(answer.answers.iter().all(|r| r.ttl == 1), "the TTL must be 1 s");
     let data = answer.answers.iter().map(|r| match &r.data {
         RData::A(address) => address.0.to_string(),
         RData::PTR(name) => name.0.to_ascii(),
@@ -41,20 +41,20 @@ fn cluster_names_are_resolved() {
     assert_eq!(
         answer("web.", RecordType::AAAA),
         (ok, none.clone()),
-        "there is one, of another kind"
+        "the name exists, but has no AAAA record"
     );
-    let back = answer("2.0.128.10.in-addr.arpa.", RecordType::PTR);
-    assert_eq!(back, (ok, vec!["web.2.".into()]));
+    let reverse = answer("2.0.128.10.in-addr.arpa.", RecordType::PTR);
+    assert_eq!(reverse, (ok, vec!["web.2.".into()]));
     let unknown = (ResponseCode::NXDomain, none.clone());
     assert_eq!(answer("tasks.db.", RecordType::A), unknown);
     assert_eq!(answer("9.0.128.10.in-addr.arpa.", RecordType::PTR), unknown);
     assert_eq!(answer("web.", RecordType::ANY), (ResponseCode::NotImp, none));
-    assert!(matches!(verdict(&question("example.com.", RecordType::A), 0), Action::Forward(_)));
+    assert!(matches!(action_for(&question("example.com.", RecordType::A), 0), Action::Forward(_)));
 }
 
 #[test]
 fn the_order_of_replicas_rotates() {
-    let first = |rotation| match verdict(&question("tasks.web.", RecordType::A), rotation) {
+    let first = |rotation| match action_for(&question("tasks.web.", RecordType::A), rotation) {
         Action::Answer(answer, _) => answer.answers[0].data.to_string(),
         other => panic!("{other:?}"),
     };
@@ -72,12 +72,12 @@ fn attack_23_only_queries_are_answered() {
     let mut empty_reply = question("web.", RecordType::A);
     empty_reply.metadata.message_type = MessageType::Response;
     assert!(
-        matches!(verdict(&empty_reply, 0), Action::Ignore),
+        matches!(action_for(&empty_reply, 0), Action::Ignore),
         "two servers would answer each other"
     );
     let mut two = question("web.", RecordType::A);
     two.add_query(Query::query(Name::from_ascii("db.").unwrap(), RecordType::A));
-    let Action::Answer(answer, _) = verdict(&two, 0) else { panic!("not answered") };
+    let Action::Answer(answer, _) = action_for(&two, 0) else { panic!("not answered") };
     assert_eq!(answer.metadata.response_code, ResponseCode::NotImp);
 }
 
@@ -90,7 +90,7 @@ fn attack_23_an_update_is_not_accepted_as_an_answer() {
     sent.metadata.op_code = OpCode::Update;
     assert!(
         parse_matching_answer(&query, &sent.to_vec().unwrap()).is_none(),
-        "it may hold empty records"
+        "an UPDATE may contain empty records"
     );
 }
 
@@ -99,7 +99,7 @@ fn attack_23_a_reply_never_exceeds_the_clients_limit() {
     let mut many = question("web.", RecordType::A);
     let long = Name::from_ascii(format!("{0}.{0}.example.", "x".repeat(60))).unwrap();
     many.add_queries((0..100).map(|_| Query::query(long.clone(), RecordType::A)));
-    let Action::Answer(answer, max_bytes) = verdict(&many, 0) else { panic!("not answered") };
+    let Action::Answer(answer, max_bytes) = action_for(&many, 0) else { panic!("not answered") };
     assert_eq!((max_bytes, encode_udp(max_bytes, &answer)), (512, None));
 }
 
@@ -121,6 +121,6 @@ fn a_long_answer_is_marked_as_truncated() {
     };
     let (length, short) = send(None);
     assert!(short.metadata.truncation && short.answers.len() > 20 && length <= 512);
-    let (length, whole) = send(Some(4_096));
-    assert!(!whole.metadata.truncation && whole.answers.len() == 50 && length <= 1_232);
+    let (length, complete) = send(Some(4_096));
+    assert!(!complete.metadata.truncation && complete.answers.len() == 50 && length <= 1_232);
 }

@@ -189,13 +189,13 @@ async fn an_edge_without_its_directory_drains() {
     config.address = first.address();
     let second = Edge::start(config).await.unwrap();
     second.serve(shown);
-    let said = |wanted: &EdgeEvent| events.lock().unwrap().contains(wanted);
+    let has_event = |wanted: &EdgeEvent| events.lock().unwrap().contains(wanted);
     let refused = |r: &EdgeEvent| matches!(r, EdgeEvent::EdgePortBindFailed { .. });
     until("the port is seen busy", || events.lock().unwrap().iter().any(refused)).await;
     tokio::time::timeout(TEST_TIMEOUT, first.orphaned()).await.unwrap();
     let address = first.address();
     let drained = tokio::spawn(first.drain(TEST_TIMEOUT));
-    until("the edge port is taken", || said(&EdgeEvent::EdgePortListening { address })).await;
+    until("the edge port is taken", || has_event(&EdgeEvent::EdgePortListening { address })).await;
     let listening = || second.status().ports[0].state == network::PortState::Listening;
     until("the published port is taken", listening).await;
     assert_eq!(replica_number(&mut connect(port).await).await.unwrap(), 1);

@@ -103,12 +103,12 @@ impl Pair {
     /// Returns the source address that the replica sees over TCP.
     async fn over_tcp(&self) -> IpAddr {
         let mut stream = connect(self.port).await;
-        let mut said = String::new();
-        tokio::time::timeout(TEST_TIMEOUT, stream.read_to_string(&mut said))
+        let mut reply = String::new();
+        tokio::time::timeout(TEST_TIMEOUT, stream.read_to_string(&mut reply))
             .await
             .unwrap()
             .unwrap();
-        said.parse().unwrap()
+        reply.parse().unwrap()
     }
 
     async fn over_udp(&self) -> IpAddr {

@@ -70,21 +70,21 @@ async fn attack_24_replicas_get_the_real_client_address() {
     let answer = send_raw(port, forged.as_bytes()).await;
     assert_eq!(status(&answer), 200);
     let headers = replica.requests()[0].headers.clone();
-    let said = |name: &str| headers.get(name).map(|v| v.to_str().unwrap().to_owned());
-    assert_eq!(said("host").as_deref(), Some("Shop.example:81"), "kept as it is");
-    assert_eq!(said("x-forwarded-host").as_deref(), Some("Shop.example:81"));
-    assert_eq!(said("x-forwarded-for").as_deref(), Some("127.0.0.1"));
-    assert_eq!(said("x-forwarded-proto").as_deref(), Some("http"));
-    assert_eq!(said("cookie").as_deref(), Some("a=b"));
-    assert_eq!(said("x-real-ip").as_deref(), Some("127.0.0.1"));
+    let header_value = |name: &str| headers.get(name).map(|v| v.to_str().unwrap().to_owned());
+    assert_eq!(header_value("host").as_deref(), Some("Shop.example:81"), "kept as it is");
+    assert_eq!(header_value("x-forwarded-host").as_deref(), Some("Shop.example:81"));
+    assert_eq!(header_value("x-forwarded-for").as_deref(), Some("127.0.0.1"));
+    assert_eq!(header_value("x-forwarded-proto").as_deref(), Some("http"));
+    assert_eq!(header_value("cookie").as_deref(), Some("a=b"));
+    assert_eq!(header_value("x-real-ip").as_deref(), Some("127.0.0.1"));
     for gone in ["x_forwarded_for", "forwarded", "x-mine", "connection"] {
-        assert_eq!(said(gone), None, "{gone}");
+        assert_eq!(header_value(gone), None, "{gone}");
     }
-    let id = said("x-request-id").unwrap();
+    let id = header_value("x-request-id").unwrap();
     assert!(id.len() == 32 && id != "mine", "{id}");
     assert!(
         answer.contains(&format!("x-request-id: {id}")),
-        "the client is told the same: {answer}"
+        "the client receives the same ID: {answer}"
     );
     assert!(!answer.contains("x-hop") && !answer.contains("timeout=5"), "{answer}");
 }

@@ -104,8 +104,8 @@ fn invalid_bodies_and_names() -> Vec<Case> {
     let short =
         [frame(HEADERS, END_HEADERS, 1, &fields(&long)), frame(DATA, END_STREAM, 1, b"abc")];
     vec![
-        ("8.1.1 a body shorter than said", short.concat()),
-        ("8.1.1 a body longer than said", {
+        ("8.1.1 a body shorter than declared", short.concat()),
+        ("8.1.1 a body longer than declared", {
             let open = frame(HEADERS, END_HEADERS, 1, &fields(&long));
             [open, frame(DATA, END_STREAM, 1, b"abcdefgh")].concat()
         }),

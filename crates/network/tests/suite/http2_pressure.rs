@@ -116,11 +116,12 @@ async fn floods_are_stopped_while_others_are_served() {
     for (name, unit, ends) in FLOODS {
         let flooding = tokio::spawn(flood(port, *unit));
         for _ in 0..20 {
-            let (said, _) = tokio::time::timeout(TEST_TIMEOUT, get(port, "shop.example", "/"))
-                .await
-                .expect(name);
-            if said != 200 {
-                wrong.push(format!("{name}: another client got {said}"));
+            let (status_code, _) =
+                tokio::time::timeout(TEST_TIMEOUT, get(port, "shop.example", "/"))
+                    .await
+                    .expect(name);
+            if status_code != 200 {
+                wrong.push(format!("{name}: another client got {status_code}"));
             }
         }
         if !flooding.await.unwrap() && *ends {

@@ -164,8 +164,9 @@ async fn attack_24_content_length_beside_chunked_is_ignored_and_closes_the_conne
     for heard in replica.requests() {
         assert_eq!((heard.line.as_str(), &heard.body[..]), ("POST /", &b"hello"[..]));
         let framings = ["content-length", "transfer-encoding"];
-        let said = framings.iter().filter(|name| heard.headers.contains_key(**name)).count();
-        assert_eq!(said, 1, "{:?}", heard.headers);
+        let framing_count =
+            framings.iter().filter(|name| heard.headers.contains_key(**name)).count();
+        assert_eq!(framing_count, 1, "{:?}", heard.headers);
     }
 }
 

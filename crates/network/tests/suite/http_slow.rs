@@ -144,9 +144,11 @@ fn large_response_replica(target: u16) -> JoinHandle<()> {
             open.spawn(async move {
                 let mut head = [0; 16 * 1024];
                 let _ = stream.read(&mut head).await;
-                let said = format!("HTTP/1.1 200 OK\r\ncontent-length: {LARGE_BODY_BYTES}\r\n\r\n");
-                let _ =
-                    stream.write_all(&[said.as_bytes(), &vec![0; LARGE_BODY_BYTES]].concat()).await;
+                let response_head =
+                    format!("HTTP/1.1 200 OK\r\ncontent-length: {LARGE_BODY_BYTES}\r\n\r\n");
+                let _ = stream
+                    .write_all(&[response_head.as_bytes(), &vec![0; LARGE_BODY_BYTES]].concat())
+                    .await;
             });
         }
     })

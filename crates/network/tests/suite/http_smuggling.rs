@@ -453,9 +453,9 @@ async fn extra_data_from_a_replica_answers_no_other_request() {
         let _replica = StrictReplica::start(1, target, answer);
         let (_edge, port, _folder) = edge_of(target, &serving(&[1])).await;
         for _ in 0..8 {
-            let (said, answer) = get(port, "shop.example", "/").await;
+            let (status_code, answer) = get(port, "shop.example", "/").await;
             assert!(!answer.contains("evil"), "{answer}");
-            assert!([200, 204, 304, 502].contains(&said), "{answer}");
+            assert!([200, 204, 304, 502].contains(&status_code), "{answer}");
         }
     }
 }
@@ -478,8 +478,8 @@ async fn responses_with_ambiguous_length_are_rejected() {
         let target = free_port();
         let _replica = StrictReplica::start(1, target, answer);
         let (_edge, port, _folder) = edge_of(target, &serving(&[1])).await;
-        let (said, whole) = get(port, "shop.example", "/").await;
-        assert!(allowed.contains(&said), "{:?}: {whole}", String::from_utf8_lossy(answer));
+        let (status_code, whole) = get(port, "shop.example", "/").await;
+        assert!(allowed.contains(&status_code), "{:?}: {whole}", String::from_utf8_lossy(answer));
         assert!(!whole.contains("x y"), "{whole}");
     }
 }
@@ -504,8 +504,8 @@ async fn interim_responses_are_limited() {
         1,
         &[http_route("web", target, &[("shop.example", "/")], &serving(&[1]))],
     ));
-    let (said, _) =
+    let (status_code, _) =
         tokio::time::timeout(TEST_TIMEOUT, get(port, "shop.example", "/")).await.expect("an end");
-    assert!([502, 504].contains(&said), "{said}");
+    assert!([502, 504].contains(&status_code), "{status_code}");
     endless.abort();
 }

@@ -82,13 +82,13 @@ async fn http_requests_are_redirected_to_https() {
             Some("/.well-known/acme-challenge/../x"),
         ),
     ] {
-        let (said, answer) = get(port, host, path).await;
+        let (status_code, answer) = get(port, host, path).await;
         if let Some(place) = place {
-            assert_eq!(said, 308, "{path}: {answer}");
+            assert_eq!(status_code, 308, "{path}: {answer}");
             let line = format!("location: https://shop.example:{secure}{place}\r\n");
             assert!(answer.contains(&line), "{answer}");
         } else {
-            assert_eq!(said, 200, "{path}: {answer}");
+            assert_eq!(status_code, 200, "{path}: {answer}");
         }
     }
     assert_eq!(replica.requests().len(), 2);

@@ -55,7 +55,7 @@ async fn the_header_is_removed_from_the_clients_data() {
     let (_edge, port, _, _replica, _folder) = edge_behind_balancer(false).await;
     let mut unknown = V2_SIGNATURE.to_vec();
     unknown.extend([0x20, 0, 0, 0]);
-    for said in [
+    for proxy_header in [
         V1_HEADER,
         &header(([203, 0, 113, 9], 4), ([198, 51, 100, 1], 25)),
         &unknown,
@@ -63,10 +63,10 @@ async fn the_header_is_removed_from_the_clients_data() {
     ] {
         let mut stream = connect_from([127, 0, 0, 9], port).await;
         // All at once, and byte by byte.
-        stream.write_all(&[said, b"hello"].concat()).await.unwrap();
+        stream.write_all(&[proxy_header, b"hello"].concat()).await.unwrap();
         assert_eq!(read_exactly(&mut stream, 6).await, b"\x01hello");
         let mut stream = connect_from([127, 0, 0, 9], port).await;
-        for byte in said {
+        for byte in proxy_header {
             stream.write_all(&[*byte]).await.unwrap();
         }
         assert_eq!(replica_number(&mut stream).await.unwrap(), 1);
@@ -171,13 +171,13 @@ async fn http_requests_carry_the_address_from_a_trusted_proxy() {
     let mut answer = String::new();
     other.read_to_string(&mut answer).await.unwrap();
     let heard = replica.requests();
-    let said = |at: usize, name: &str| heard[at].headers[name].to_str().unwrap().to_owned();
+    let header_value = |at: usize, name: &str| heard[at].headers[name].to_str().unwrap().to_owned();
     assert_eq!(
-        (said(0, "x-forwarded-for"), said(0, "x-forwarded-proto")),
+        (header_value(0, "x-forwarded-for"), header_value(0, "x-forwarded-proto")),
         ("203.0.113.9".into(), "https".into())
     );
     assert_eq!(
-        (said(1, "x-forwarded-for"), said(1, "x-forwarded-proto")),
+        (header_value(1, "x-forwarded-for"), header_value(1, "x-forwarded-proto")),
         ("127.0.0.77".into(), "http".into())
     );
 }

@@ -225,7 +225,7 @@ async fn a_port_in_use_is_reported_and_bound_when_free() {
     edge.serve(view_of(1, &[udp_route(port, 9, &[])]));
     let bind = PortBinding::from(udp_route(port, 9, &[]).port);
     let state = || edge.status().ports.iter().find(|p| p.bind == bind).unwrap().state.clone();
-    until("it is said", || state() == PortState::Busy).await;
+    until("the port is reported as busy", || state() == PortState::Busy).await;
     assert_eq!(edge.status().busy_ports(), [port].into());
     assert_eq!(bind.to_string(), format!("{port}/udp"));
     drop(holder);

@@ -36,7 +36,7 @@ pub(crate) struct ServiceProgress<'g, 'a> {
     /// Failed slots that the update policy tolerates are not counted.
     pub(crate) updating: usize,
     /// Slots in which a task is starting or stopping.
-    pub(crate) moving: usize,
+    pub(crate) in_transition: usize,
     /// Slots with two reachable tasks, neither of which this plan stops.
     pub(crate) surging: usize,
     /// Slots whose new task is healthy while `update_config.delay` has not passed yet.
@@ -219,7 +219,7 @@ fn replace_forced(
     draft: &mut PlanDraft,
 ) {
     let svc = &ctx.services[index];
-    let mut may_stop_next = progress.moving == 0;
+    let mut may_stop_next = progress.in_transition == 0;
     for replacement in forced {
         let stateful = matches!(replacement.cause, Cause::FilesChangedOn(_))
             || crate::working_copies::tying_volume(ctx, svc, &replacement.current).is_some();

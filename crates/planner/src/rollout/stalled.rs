@@ -32,7 +32,7 @@ pub(crate) fn record(
     let waits_forever = policy::update_policy(svc).failure_action == Some(FailureAction::Continue);
     if policy::active_rollout(svc).is_some()
         && !waits_forever
-        && progress.moving + progress.delayed == 0
+        && progress.in_transition + progress.delayed == 0
     {
         draft.stalled_rollouts.push(StalledRollout { service: index, slots: progress.slots });
     }

@@ -18,9 +18,9 @@ fn three_nodes_with_free_capacity_survive_any_loss() {
     w.deploy("web", spec(4));
     w.run(secs(10));
     let before = w.state.clone();
-    let said = lines(&w);
+    let report = lines(&w);
     assert_eq!(
-        said,
+        report,
         ["losing node1: survivable", "losing node2: survivable", "losing node3: survivable"]
     );
     assert!(simulate_node_losses(&w.state, w.now, &w.settings).is_survivable());
@@ -49,10 +49,10 @@ fn lost_volumes_and_lost_quorum_are_reported() {
     w.deploy("db", with_volume(spec(1), "data"));
     w.run(secs(10));
     let home = w.state.node_name(w.home("data").unwrap());
-    let said = lines(&w);
-    assert!(said[0].contains("no quorum (voters ready: 0, needed: 1)"), "{said:?}");
-    assert!(!said[1].contains("quorum"), "{said:?}");
-    let line = said.iter().find(|l| l.contains(&format!("losing {home}"))).unwrap();
+    let report = lines(&w);
+    assert!(report[0].contains("no quorum (voters ready: 0, needed: 1)"), "{report:?}");
+    assert!(!report[1].contains("quorum"), "{report:?}");
+    let line = report.iter().find(|l| l.contains(&format!("losing {home}"))).unwrap();
     let reason = format!("shop/db: volume shop_data is on {home}: node lost");
     assert!(line.contains(&reason), "{line}");
 }
@@ -84,7 +84,7 @@ fn nodes_that_are_already_lost_are_skipped() {
     let mut w = TestCluster::new(3);
     w.settle();
     w.judge(3, Readiness::Lost);
-    let said = lines(&w);
-    assert_eq!(said.len(), 2);
-    assert!(said[0].contains("no quorum (voters ready: 1, needed: 2)"), "{said:?}");
+    let report = lines(&w);
+    assert_eq!(report.len(), 2);
+    assert!(report[0].contains("no quorum (voters ready: 1, needed: 2)"), "{report:?}");
 }

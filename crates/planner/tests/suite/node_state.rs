@@ -82,11 +82,11 @@ fn a_returning_task_of_an_old_generation_is_stopped() {
 
 /// Returns the tasks that the next plan stops.
 fn stopped(w: &mut TestCluster) -> Vec<TaskId> {
-    let told = |change: &Change| match change {
+    let stopped_task = |change: &Change| match change {
         Change::StopTask { task, .. } => Some(*task),
         _ => None,
     };
-    w.step().iter().filter_map(told).collect()
+    w.step().iter().filter_map(stopped_task).collect()
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn a_task_returning_during_an_update_does_not_displace_its_replacement() {
     w.run(secs(10));
     w.judge(2, Readiness::Ready);
     w.deploy("web", crate::test_cluster::image("web:2", spec(3)));
-    assert_eq!(stopped(&mut w), [old.id], "what its node said before is not relied on");
+    assert_eq!(stopped(&mut w), [old.id], "the node's earlier report does not count");
 }
 
 #[test]

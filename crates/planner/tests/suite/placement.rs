@@ -288,10 +288,10 @@ fn an_old_memory_report_counts_as_complete() {
     w.deploy("web", spec(2));
     w.settle();
     assert_eq!(w.waits(), ["2: insufficient memory on 1 node (needs 64 MiB, 36 MiB free)"]);
-    let told = w.live("web")[0].running_since.unwrap() + secs(60);
+    let reported_at = w.live("web")[0].running_since.unwrap() + secs(60);
     w.run(secs(10));
-    assert_eq!(w.plan().wake_at, Some(told));
-    w.now = told;
+    assert_eq!(w.plan().wake_at, Some(reported_at));
+    w.now = reported_at;
     w.settle();
     assert_eq!(w.live("web").len(), 2);
 }

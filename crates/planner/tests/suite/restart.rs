@@ -17,8 +17,8 @@ fn crash(w: &mut TestCluster, code: i64) -> Duration {
     w.exits(task, code);
     let crashed = w.now;
     w.step();
-    assert!(w.live("web").is_empty(), "no successor at once");
-    let due = w.plan().wake_at.expect("a time to try again");
+    assert!(w.live("web").is_empty(), "the replacement waits for the back-off");
+    let due = w.plan().wake_at.expect("a restart is scheduled");
     w.now = due;
     w.settle();
     due.since(crashed)
@@ -211,24 +211,24 @@ fn if_all_health_checks_fail_half_of_the_replicas_keep_running() {
     let mut w = TestCluster::new(3);
     w.deploy("web", spec(6));
     w.settle();
-    let ill = w.live("web").iter().map(|t| t.id).collect::<Vec<_>>();
-    for task in &ill {
+    let unhealthy = w.live("web").iter().map(|t| t.id).collect::<Vec<_>>();
+    for task in &unhealthy {
         w.report(*task, TaskState::Running, false);
     }
     assert_eq!(stops(&w.step()).len(), 3);
-    assert_eq!(stops(&w.step()), [], "the others are away still");
+    assert_eq!(stops(&w.step()), [], "the stopped replicas are not replaced yet");
     w.run(secs(30));
     assert!(
-        w.live("web").iter().all(|t| t.is_serving() && !ill.contains(&t.id)),
-        "each had its turn"
+        w.live("web").iter().all(|t| t.is_serving() && !unhealthy.contains(&t.id)),
+        "every unhealthy task was replaced"
     );
     for task in w.live("web").iter().map(|t| t.id).collect::<Vec<_>>() {
         w.report(task, TaskState::Running, false);
     }
-    assert_eq!([stops(&w.step()).len(), stops(&w.step()).len()], [3, 0], "nor the second time");
+    assert_eq!([stops(&w.step()).len(), stops(&w.step()).len()], [3, 0], "half keep running again");
 }
 
-/// Tasks on unreachable nodes serve nobody.
+/// Tasks on unreachable nodes serve no traffic.
 #[test]
 fn unreachable_replicas_do_not_count_as_running() {
     let mut w = TestCluster::new(3);
@@ -261,7 +261,7 @@ fn the_last_running_replica_stays_if_the_other_cannot_start() {
     assert_eq!(stops(&w.step()), []);
 }
 
-/// One of them must stop in any case, whichever is looked at first.
+/// The task on the drained node stops anyway, so the other task must stay, in either planning order.
 #[test]
 fn unhealthy_tasks_on_drained_nodes_do_not_count_as_running() {
     for drained in [1, 2] {
@@ -292,7 +292,10 @@ fn a_returning_unhealthy_task_is_kept_like_any_other() {
     w.run(secs(10));
     w.judge(n, Readiness::Ready);
     w.run(secs(600));
-    assert!(w.live("web").iter().any(|t| t.id == old.id), "it was healthy longest");
+    assert!(
+        w.live("web").iter().any(|t| t.id == old.id),
+        "the task that was healthy longest stays"
+    );
     let other = w.live("web").into_iter().find(|t| t.slot != old.slot).unwrap();
     w.report(other.id, TaskState::Running, false);
     assert_eq!(stops(&w.step()), [Cause::TaskUnhealthy(other.id)]);
@@ -307,9 +310,9 @@ fn removed_slots_do_not_keep_unhealthy_tasks_running() {
     w.settle();
     w.scale("web", 4);
     w.settle();
-    let ill = w.live("web")[0].id;
-    w.report(ill, TaskState::Running, false);
-    assert_eq!(stops(&w.step()), [Cause::TaskUnhealthy(ill)]);
+    let unhealthy = w.live("web")[0].id;
+    w.report(unhealthy, TaskState::Running, false);
+    assert_eq!(stops(&w.step()), [Cause::TaskUnhealthy(unhealthy)]);
 }
 
 #[test]
@@ -317,17 +320,17 @@ fn a_missing_replica_keeps_unhealthy_tasks_for_a_limited_time() {
     let mut w = TestCluster::new(1);
     w.deploy("web", spec(2));
     w.settle();
-    let ill = w.live("web").iter().map(|t| t.id).collect::<Vec<_>>();
-    w.report(ill[0], TaskState::Running, false);
-    assert_eq!(stops(&w.step()), [Cause::TaskUnhealthy(ill[0])]);
-    w.report(ill[1], TaskState::Running, false);
+    let unhealthy = w.live("web").iter().map(|t| t.id).collect::<Vec<_>>();
+    w.report(unhealthy[0], TaskState::Running, false);
+    assert_eq!(stops(&w.step()), [Cause::TaskUnhealthy(unhealthy[0])]);
+    w.report(unhealthy[1], TaskState::Running, false);
     // No task exits, and no other event arrives.
     let mut stopped = Vec::new();
     for _ in 0..150 {
         stopped.extend(stops(&w.step()));
         w.now = w.now + secs(1);
     }
-    assert_eq!(stopped, [Cause::TaskUnhealthy(ill[1])]);
+    assert_eq!(stopped, [Cause::TaskUnhealthy(unhealthy[1])]);
 }
 
 #[test]
@@ -382,7 +385,7 @@ fn a_job_with_two_tasks_completes_once() {
     w.run(secs(10));
     w.judge(n, model::Readiness::Ready);
     w.run(secs(10));
-    assert_eq!(w.live("job"), [w.state.tasks[&first.id].clone()], "the copy is stopped again");
+    assert_eq!(w.live("job"), [w.state.tasks[&first.id].clone()], "the replacement is stopped");
     w.exits(first.id, 0);
     w.run(secs(1_000));
     assert!(w.live("job").is_empty());
@@ -395,7 +398,7 @@ fn the_latest_exit_determines_the_back_off() {
     w.deploy("web", spec(1));
     w.settle();
     let first = w.live("web")[0].clone();
-    let home = (1..=2).find(|n| w.node(*n) == first.node).expect("the node of the copy");
+    let home = (1..=2).find(|n| w.node(*n) == first.node).expect("the node of the first task");
     w.judge(home, Readiness::Lost);
     w.settle();
     w.judge(home, Readiness::Ready);

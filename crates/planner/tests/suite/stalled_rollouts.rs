@@ -77,9 +77,9 @@ fn a_release_without_capacity_is_rolled_back_after_ten_minutes() {
     assert_eq!(phase(&w), (RolloutPhase::Running, false));
     w.run(secs(20));
     assert_eq!(phase(&w), (RolloutPhase::Completed, true));
-    let told =
+    let expected_start =
         "1 of 3 replicas still waiting after 10 min: insufficient memory on 3 nodes (needs 100 GiB";
-    assert!(reason(&w).starts_with(told), "{}", reason(&w));
+    assert!(reason(&w).starts_with(expected_start), "{}", reason(&w));
     assert_eq!(w.live("web").len(), 3);
     assert!(w.live("web").iter().all(|t| t.generation == 1), "who ran was left alone");
 }

@@ -14,12 +14,16 @@ pub(super) fn check(
     let command = &commit.entry.as_ref()?.command;
     let same_nodes = was.nodes.ptr_eq(&is.nodes) || was.nodes == is.nodes;
     let what = match command {
-        Command::Report(_) if task_changes.iter().any(|t| !kept(t, desired)) => "wishes of a task",
+        Command::Report(_) if task_changes.iter().any(|t| !kept(t, desired)) => {
+            "the desired state of a task"
+        }
         Command::Report(_) if !same_services(was, is) => "services",
         Command::Report(_) | Command::Plan(_) if !same_nodes => "nodes",
-        Command::Plan(_) if task_changes.iter().any(|t| !kept(t, observed)) => "what a task does",
+        Command::Plan(_) if task_changes.iter().any(|t| !kept(t, observed)) => {
+            "the observed state of a task"
+        }
         Command::Plan(changes) if !changes.iter().any(is_rollback) && !same_counts(was, is) => {
-            "what is asked for of a service"
+            "the desired state of a service"
         }
         Command::SetReadiness(_) | Command::UpdateNodeInfo(_) if !task_changes.is_empty() => {
             "tasks"
@@ -30,7 +34,7 @@ pub(super) fn check(
         Command::Deploy(_) | Command::Scale(_) | Command::SetNode(_) | Command::Remove(_)
             if task_changes.iter().any(|t| !kept(t, observed)) =>
         {
-            "what a task does"
+            "the observed state of a task"
         }
         _ => return None,
     };
@@ -79,7 +83,7 @@ fn name(command: &Command) -> &'static str {
         Command::Report(_) => "a report",
         Command::Plan(_) => "a plan",
         Command::SetReadiness(_) => "a verdict",
-        Command::UpdateNodeInfo(_) => "a node's word about itself",
-        _ => "somebody",
+        Command::UpdateNodeInfo(_) => "a node's report about itself",
+        _ => "a user",
     }
 }

@@ -12,7 +12,7 @@ use model::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-type Said = Result<Vec<String>, String>;
+type CommandOutput = Result<Vec<String>, String>;
 
 /// Timeout of a client's request, in milliseconds.
 const REPLY_TIMEOUT: u64 = 5_000;
@@ -38,7 +38,11 @@ const REPLY_TIMEOUT: u64 = 5_000;
 /// - Time and output: `wait DURATION`, `show`, `links`.
 /// - Checks: `recover DURATION` (ends all faults and waits until the cluster is healthy), `mark-tasks` and
 ///   later `check-tasks` (the same tasks must be active).
-pub(super) fn perform(run: &mut Option<ScenarioRun>, command: &str, document: &str) -> Said {
+pub(super) fn perform(
+    run: &mut Option<ScenarioRun>,
+    command: &str,
+    document: &str,
+) -> CommandOutput {
     let mut words: Vec<&str> = command.split_whitespace().collect();
     let waits = words.pop_if(|last| *last == "&").is_none();
     let (Some(verb), args) = (words.first(), words.get(1..).unwrap_or_default()) else {

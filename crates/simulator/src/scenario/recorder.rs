@@ -29,7 +29,7 @@ impl ScenarioCommand {
     }
 }
 
-/// A scenario that is being generated.
+/// Runs generated scenario commands and records them for replay.
 #[derive(Default)]
 pub(crate) struct Recorder {
     run: Option<ScenarioRun>,
@@ -44,7 +44,7 @@ impl Recorder {
 
     /// The cluster. The first command must have been `hosts`.
     pub(crate) fn cluster(&self) -> &Cluster {
-        &self.run.as_ref().expect("`hosts` is said first").cluster
+        &self.run.as_ref().expect("`hosts` is the first command").cluster
     }
 
     /// Executes a command. Returns an error if it fails or violates an invariant.

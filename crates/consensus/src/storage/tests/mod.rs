@@ -102,14 +102,14 @@ struct ExpectedLog {
 }
 
 impl ExpectedLog {
-    fn next(&self) -> u64 {
+    fn next_index(&self) -> u64 {
         self.entries.last().map_or(self.purged.map_or(0, |p| p.index + 1), |e| e.log_id.index + 1)
     }
 
-    async fn operation(&mut self, store: &mut LogStore, term: u64, step: &Operation) {
+    async fn apply(&mut self, store: &mut LogStore, term: u64, step: &Operation) {
         match step {
             Operation::AppendEntries(count) => {
-                let first = self.next();
+                let first = self.next_index();
                 let new: Vec<Entry> =
                     (first..first + u64::from(*count)).map(|i| entry(term, i)).collect();
                 let (sender, flushed) = Types::oneshot();
@@ -166,7 +166,7 @@ proptest! {
             let mut expected = ExpectedLog::default();
             let mut store = open(dir.path());
             for (term, step) in (1..).zip(&steps) {
-                expected.operation(&mut store, term, step).await;
+                expected.apply(&mut store, term, step).await;
                 store.stop().await;
                 store = open(dir.path());
                 let stored = stored_log(&mut store).await;

@@ -266,9 +266,9 @@ fn start_writer(
         let mut writer = Writer::new(disk, latency);
         while let Some(first) = waiting.recv().await {
             sleep(Duration::from_millis(max_write_delay_ms.load(Ordering::Relaxed))).await;
-            if let Some(told) = writer.write(collect_group(first, &mut waiting)) {
+            if let Some(notify) = writer.write(collect_group(first, &mut waiting)) {
                 drop((writer, waiting));
-                let _ = told.send(());
+                let _ = notify.send(());
                 return;
             }
         }

@@ -77,7 +77,7 @@ fn fault_30_a_snapshot_replaces_an_uncommitted_membership_openraft_1808() {
     run_simulated(1, async {
         let cluster = Cluster::new(1, 1, false).await;
         append_stale_membership(&cluster, 2).await;
-        assert_eq!(voters(&cluster, 2), [2, 3, 4], "what it was told counts at once");
+        assert_eq!(voters(&cluster, 2), [2, 3, 4], "a received membership applies at once");
         install_newer_snapshot(&cluster, 2).await;
         assert_eq!(voters(&cluster, 2), [3, 4, 5], "it has no vote");
         assert!(cluster.claim(2));

@@ -10,15 +10,15 @@ use std::{path::PathBuf, time::Duration};
 /// Length and seed of the run.
 #[derive(Args)]
 pub(crate) struct ChaosArgs {
-    /// How long to inject faults
+    /// Duration of fault injection, in minutes
     #[arg(long, default_value_t = 3)]
     minutes: u32,
-    /// Seed of the faults and the clients' calls
+    /// Random seed for faults and client requests
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Folder for the history and, after a failure, the logs [default: a folder in the temporary directory,
     /// named after the seed]
-    #[arg(long)]
+    #[arg(long, value_name = "FOLDER")]
     keep: Option<PathBuf>,
 }
 

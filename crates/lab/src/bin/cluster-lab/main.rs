@@ -104,19 +104,19 @@ enum Command {
         /// Number of the host, from 1
         host: Option<u8>,
     },
-    /// Kill a part of a host with SIGKILL; `--part host` powers it off
+    /// Kill a component of a host with SIGKILL; `--part host` powers it off
     Kill {
         /// Number of the host, from 1
         host: u8,
-        /// Part of the host
+        /// Component of the host
         #[arg(long, value_enum, default_value_t = PartName::Daemon)]
         part: PartName,
     },
-    /// Freeze a part of a host with SIGSTOP
+    /// Freeze a component of a host with SIGSTOP
     Pause {
         /// Number of the host, from 1
         host: u8,
-        /// Part of the host
+        /// Component of the host
         #[arg(long, value_enum, default_value_t = PartName::Daemon)]
         part: PartName,
     },
@@ -125,7 +125,7 @@ enum Command {
         /// Number of the host, from 1
         host: u8,
     },
-    /// Remove the lab, also after a crash
+    /// Remove the lab, even after a crash
     Down,
     /// Create a cluster, disconnect its leader under load, and remove the lab again
     Demo,
@@ -135,9 +135,13 @@ enum Command {
 
 #[derive(Clone, Copy, ValueEnum)]
 enum PartName {
+    /// The clusterd daemon
     Daemon,
+    /// The proxy that serves published ports
     Edge,
+    /// Docker Engine
     Engine,
+    /// The entire host
     Host,
 }
 

@@ -214,10 +214,10 @@ mod tests {
             let (client, tls) = client_of(&headers(lines), (from.into(), false), proxy);
             (client.to_string(), tls)
         };
-        let said =
+        let claimed =
             [("x-forwarded-for", "6.6.6.6, 203.0.113.9:4711"), ("x-forwarded-proto", "https")];
-        assert_eq!(forwarded([198, 51, 100, 7], &said), ("198.51.100.7".into(), false));
-        assert_eq!(forwarded([192, 0, 2, 1], &said), ("203.0.113.9".into(), true));
+        assert_eq!(forwarded([198, 51, 100, 7], &claimed), ("198.51.100.7".into(), false));
+        assert_eq!(forwarded([192, 0, 2, 1], &claimed), ("203.0.113.9".into(), true));
         let two = [("x-forwarded-for", "6.6.6.6, 2001:db8::9"), ("x-forwarded-for", "192.0.2.8")];
         assert_eq!(forwarded([192, 0, 2, 1], &two), ("2001:db8::9".into(), false));
         assert_eq!(
