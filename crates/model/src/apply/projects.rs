@@ -30,19 +30,8 @@ impl State {
         })?;
         self.keep_autoscaled_sizes(deploy, &mut counts)?;
         self.check_privileges(now, deploy)?;
-        let mut project = self.projects.get(name).cloned().unwrap_or_else(|| Project {
-            name: name.clone(),
-            generation: 0,
-            release: 0,
-            deployed_at: now.wall,
-            services: OrdMap::new(),
-            volumes: OrdMap::new(),
-            networks: OrdMap::new(),
-            external_networks: OrdMap::new(),
-            source: Arc::from(""),
-            logins: OrdMap::new(),
-            privileges: OrdSet::new(),
-        });
+        let mut project =
+            self.projects.get(name).cloned().unwrap_or_else(|| new_project(name, now));
         project.generation += 1;
         project.release += 1;
         project.deployed_at = now.wall;
@@ -345,6 +334,22 @@ impl State {
             return Err(limit("replicas of one service", MAX_REPLICAS_PER_SERVICE as usize));
         }
         Ok(())
+    }
+}
+
+fn new_project(name: &ProjectName, now: Now) -> Project {
+    Project {
+        name: name.clone(),
+        generation: 0,
+        release: 0,
+        deployed_at: now.wall,
+        services: OrdMap::new(),
+        volumes: OrdMap::new(),
+        networks: OrdMap::new(),
+        external_networks: OrdMap::new(),
+        source: Arc::from(""),
+        logins: OrdMap::new(),
+        privileges: OrdSet::new(),
     }
 }
 
