@@ -91,7 +91,7 @@ fn report(engines: f64, ours: &Figures, swarm: Option<&Figures>) {
     times("leader killed -> next accepted write, p50", &Target::AtMost(1.0), &p50);
     times("leader killed -> next accepted write, p99", &Target::AtMost(2.0), &p99);
     times("scale 4 -> 30", &Target::RatioAtMost(1.0), &|f| median(&f.scale_up));
-    let scaled = median(&ours.scaled);
+    let scaled = median(&ours.scale_up);
     let other = Some((engines, "docker run"));
     table.row(
         "scale 4 -> 30, against the engines alone",

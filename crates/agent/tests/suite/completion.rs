@@ -13,7 +13,7 @@ fn without_policy() -> Assignment {
 fn server() -> Rig {
     let mut rig =
         Rig::ready(vec![in_state(TaskState::Running, without_policy())], vec![running(1)]);
-    rig.told(1);
+    rig.reported_status(1);
     rig
 }
 

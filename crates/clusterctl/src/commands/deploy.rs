@@ -15,7 +15,7 @@ use api::v1::node_summary::Availability;
 use api::v1::{DeployChanges, DeployReply, DeployRequest, GivenContent, NodeSummary};
 use compose::{Build, Loaded};
 use model::{ProjectSpec, RestartCondition, ServiceSpec};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long a replica without a health check must run, unless `update_config.monitor` is set.

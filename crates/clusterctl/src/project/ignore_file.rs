@@ -84,7 +84,7 @@ fn matches<P, T>(
             (Some(part), _) if is_wildcard(part) => (at, retry) = (at + 1, Some((at + 1, item))),
             (Some(part), _) if fits(part, &items[item]) => (at, item) = (at + 1, item + 1),
             (_, Some((after, first))) => {
-                (at, item, retry) = (after, first + 1, Some((after, first + 1)))
+                (at, item, retry) = (after, first + 1, Some((after, first + 1)));
             }
             (_, None) => return false,
         }

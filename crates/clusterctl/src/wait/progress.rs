@@ -240,7 +240,9 @@ impl fmt::Display for Status {
             Self::Starting { node, state: State::Preparing } => {
                 write!(f, "Preparing (image, volumes) on {node}")
             }
-            Self::Starting { node, state: State::Stopping } => write!(f, "Stopping on {node}"),
+            Self::Starting { node, state: State::Stopping } | Self::Stopping { node } => {
+                write!(f, "Stopping on {node}")
+            }
             Self::Starting { node, .. } => write!(f, "Starting on {node}"),
             Self::Unhealthy { node } => write!(f, "Not healthy yet on {node}"),
             Self::OldRelease { node, healthy: true } => {
@@ -249,7 +251,6 @@ impl fmt::Display for Status {
             Self::OldRelease { node, healthy: false } => {
                 write!(f, "Old release, unhealthy on {node}")
             }
-            Self::Stopping { node } => write!(f, "Stopping on {node}"),
             Self::Unreachable { node } => write!(f, "Unreachable: {node} is lost"),
             Self::Completed { node } => write!(f, "Completed on {node}"),
             Self::AwaitingNextRun => f.write_str("Exited (0); runs again after its restart delay"),

@@ -86,11 +86,23 @@ pub(crate) async fn deploy(
         }
         state.keep_orphans(&mut deploy);
     }
+    let reply = commit(manager, &state, deploy, message.dry_run, message.request).await?;
+    Ok(v1::DeployReply { remarks, ..reply })
+}
+
+/// Proposes the deployment, or with `dry_run` only applies it to a copy of the state. Returns its changes.
+async fn commit(
+    manager: &ManagerDriver,
+    state: &State,
+    deploy: Deploy,
+    dry_run: bool,
+    request: Option<v1::RequestId>,
+) -> Result<v1::DeployReply, Status> {
     let (project, command) = (deploy.spec.name.clone(), Command::Deploy(deploy));
-    let (expected, after) = deploy_changes::try_out(&state, &command);
-    let changes = Some(deploy_changes::compare(&state, &after, &project));
+    let (expected, after) = deploy_changes::try_out(state, &command);
+    let changes = Some(deploy_changes::compare(state, &after, &project));
     let (index, outcome) = match expected {
-        _ if !message.dry_run => propose(manager, command, message.request).await?,
+        _ if !dry_run => propose(manager, command, request).await?,
         Outcome::Refused(why) => return Err(refusal_status(&why)),
         outcome => (0, outcome),
     };
@@ -98,11 +110,10 @@ pub(crate) async fn deploy(
         return Err(Status::internal(format!("unexpected outcome {outcome:?}")));
     };
     let changed = changed.iter().map(ToString::to_string).collect();
-    let generation = if message.dry_run { 0 } else { generation };
+    let generation = if dry_run { 0 } else { generation };
     Ok(v1::DeployReply {
         index,
         generation,
-        remarks,
         scaled: scaled(&counts),
         changed,
         changes,

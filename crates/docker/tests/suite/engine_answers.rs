@@ -105,11 +105,14 @@ async fn containers_use_the_default_log_driver_of_their_engine() {
         spec.container.logging = logging;
         create(&mock, spec).await["HostConfig"]["LogConfig"].take()
     };
-    assert_eq!(log_config("local", None).await, Value::Null);
+    assert_eq!(Box::pin(log_config("local", None)).await, Value::Null);
     let rotated = json!({ "Type": "json-file", "Config": { "max-size": "10m", "max-file": "3" } });
-    assert_eq!(log_config("json-file", None).await, rotated);
+    assert_eq!(Box::pin(log_config("json-file", None)).await, rotated);
     let own = Logging { driver: "syslog".into(), ..Logging::default() };
-    assert_eq!(log_config("local", Some(own)).await, json!({ "Type": "syslog", "Config": {} }));
+    assert_eq!(
+        Box::pin(log_config("local", Some(own))).await,
+        json!({ "Type": "syslog", "Config": {} })
+    );
 }
 
 /// Source: `docker load` of an empty file and of text, on Docker Engine 20.10.24 and 28.5.2.
