@@ -82,7 +82,13 @@ pub(crate) fn unpack(archive: &[u8], path: &Path) -> io::Result<()> {
         let entry = entry?;
         let (uid, gid) = (entry.header().uid()? as u32, entry.header().gid()? as u32);
         if (uid, gid) != (0, 0) {
-            lchown(temporary.join(inner_path(&entry)?), Some(uid), Some(gid))?;
+            let target = temporary.join(inner_path(&entry)?);
+            // A later entry may have replaced a folder on the way by a link.
+            let folder = target.parent().unwrap_or(temporary).canonicalize()?;
+            if !folder.starts_with(temporary.canonicalize()?) {
+                return Err(io::Error::other("a link leads out of the bundle"));
+            }
+            lchown(target, Some(uid), Some(gid))?;
         }
     }
     rustix::fs::syncfs(fs::File::open(temporary)?)?;

@@ -143,6 +143,8 @@ pub struct Loaded {
     pub images_to_build: Vec<Build>,
     /// Contents of secrets and configs from the deployer's files and variables.
     pub contents: Contents,
+    /// Sources of bind mounts with `create_host_path: false`.
+    pub required_paths: BTreeSet<String>,
     /// Absolute path of the project folder.
     pub folder: String,
 }
@@ -163,6 +165,8 @@ pub struct Report {
     pub images_to_build: Vec<Build>,
     /// Contents of secrets and configs from the deployer's files and variables.
     pub contents: Contents,
+    /// Sources of bind mounts with `create_host_path: false`.
+    pub required_paths: BTreeSet<String>,
     /// Host access that the services need.
     pub required_privileges: BTreeSet<Privilege>,
     /// Absolute path of the project folder.
@@ -180,6 +184,7 @@ impl Report {
             key_report,
             images_to_build: Vec::new(),
             contents: Contents::default(),
+            required_paths: BTreeSet::new(),
             required_privileges: BTreeSet::new(),
             folder: String::new(),
         }
@@ -195,6 +200,7 @@ pub fn load(input: Input<'_>) -> Result<Loaded, Diagnostics> {
         key_report,
         images_to_build,
         contents,
+        required_paths,
         folder,
         ..
     } = check(input);
@@ -206,6 +212,7 @@ pub fn load(input: Input<'_>) -> Result<Loaded, Diagnostics> {
             key_report,
             images_to_build,
             contents,
+            required_paths,
             folder,
         }),
         None => Err(Diagnostics(diagnostics)),
@@ -346,6 +353,7 @@ fn finish(mut reader: Reader<'_>, root: &Node, name: Option<ProjectName>) -> Rep
     let failed = reader.log.has_errors();
     let images_to_build = std::mem::take(&mut reader.images_to_build);
     let contents = std::mem::take(&mut reader.contents);
+    let required_paths = std::mem::take(&mut reader.required_paths);
     let required_privileges = std::mem::take(&mut reader.required_privileges);
     let folder = reader.options.deployer.as_ref().map_or("", |d| d.files.folder).to_owned();
     let (diagnostics, key_report) = reader.log.finish();
@@ -356,6 +364,7 @@ fn finish(mut reader: Reader<'_>, root: &Node, name: Option<ProjectName>) -> Rep
         key_report,
         images_to_build,
         contents,
+        required_paths,
         required_privileges,
         folder,
     }

@@ -7,6 +7,8 @@ use std::time::Duration;
 pub const FEATURE_LEVEL: u32 = 4;
 /// Feature level from which on the networks of a project are isolated from each other.
 pub const NETWORK_ISOLATION_FEATURE_LEVEL: u32 = 3;
+/// Lowest feature level of managers that keep the services which a Compose file lacks.
+pub const ORPHANS_FEATURE_LEVEL: u32 = 4;
 /// Number of log indexes that a recovery skips. It exceeds the number of entries that the lost managers can
 /// have written in the meantime.
 pub const RECOVERY_INDEX_GAP: u64 = 1_000_000_000;

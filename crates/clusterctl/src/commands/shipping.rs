@@ -62,6 +62,7 @@ impl<'a> Shipment<'a> {
             _ => None,
         });
         paths
+            .filter(|path| !self.loaded.required_paths.contains(*path))
             .filter(|path| Path::new(path).try_exists().is_ok_and(|exists| !exists))
             .cloned()
             .collect()

@@ -98,6 +98,7 @@ impl ParsedFiles {
             key_report,
             images_to_build,
             contents,
+            required_paths,
             folder,
             ..
         } = self.report;
@@ -110,6 +111,7 @@ impl ParsedFiles {
                 key_report,
                 images_to_build,
                 contents,
+                required_paths,
                 folder,
             });
         }

@@ -84,7 +84,7 @@ pub(crate) async fn deploy(
                 "this manager does not have the project's newest state",
             ));
         }
-        state.keep_orphans(&mut deploy);
+        state.keep_orphans(&mut deploy).map_err(|e| Status::failed_precondition(e.to_string()))?;
     }
     let reply = commit(manager, &state, deploy, message.dry_run, message.request).await?;
     Ok(v1::DeployReply { remarks, ..reply })

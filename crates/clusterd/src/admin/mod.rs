@@ -95,7 +95,11 @@ impl Admin for AdminService {
             services,
             projects,
             folders,
-            can_keep_orphans: true,
+            // A retry may reach any manager.
+            can_keep_orphans: reading
+                .state
+                .managers()
+                .all(|n| n.info.feature_level >= model::limits::ORPHANS_FEATURE_LEVEL),
         }))
     }
 

@@ -111,6 +111,12 @@ fn update(content: &Path, archive: &[u8], shipped: Shipped, version: &str) -> io
         let root = fs::File::open(content)?;
         for path in shipped.files.keys().filter(|path| !next.contains_key(*path)) {
             remove_file(root.as_fd(), path)?;
+            // Folders that a file is about to replace must go too. Those that are not empty yet stay.
+            for folder in
+                path.ancestors().skip(1).filter(|f| f.ancestors().any(|a| next.contains_key(a)))
+            {
+                let _ = unlink(root.as_fd(), folder, AtFlags::REMOVEDIR);
+            }
         }
         merge(&new, root.as_fd())?;
     } else {
@@ -129,9 +135,18 @@ fn open_folder(root: BorrowedFd<'_>, path: &Path) -> io::Result<OwnedFd> {
 
 /// Removes a file of a working copy, if it exists.
 fn remove_file(root: BorrowedFd<'_>, path: &Path) -> io::Result<()> {
+    use io::ErrorKind::{IsADirectory, NotADirectory, NotFound};
+    // After an interrupted update, a folder may stand in the file's place, or a file in that of its folder.
+    match unlink(root, path, AtFlags::empty()) {
+        Err(e) if matches!(e.kind(), NotFound | IsADirectory | NotADirectory) => Ok(()),
+        other => other,
+    }
+}
+
+fn unlink(root: BorrowedFd<'_>, path: &Path, flags: AtFlags) -> io::Result<()> {
     let Some(name) = path.file_name() else { return Ok(()) };
     let folder = open_folder(root, path.parent().unwrap_or(Path::new("")))?;
-    ignore_missing(unlinkat(folder, name, AtFlags::empty()).map_err(io::Error::from)).map(|_| ())
+    Ok(unlinkat(folder, name, flags)?)
 }
 
 /// Moves everything in a folder to `to`. Files that exist there are replaced, folders are merged.
@@ -225,6 +240,15 @@ mod tests {
                 format!("{}={}", path.display(), fs::read_to_string(full).unwrap())
             };
             files.iter().map(text).collect()
+        }
+    }
+
+    #[test]
+    fn a_file_replaces_nested_folders_and_the_reverse() {
+        let rig = Rig::new();
+        for (version, path) in [("1", "a/b/c"), ("2", "a"), ("3", "a/b/c")] {
+            rig.deploy(version, &[(path, version)]).unwrap();
+            assert_eq!(rig.files(), [format!("{path}={version}")]);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Paths of hosts: their normal form, and which of them give a container access to its host.
 //!
-//! Only the spelling is checked. The agent refuses links on the host that lead to such a path.
+//! Only the spelling is checked, not where links on a host lead.
 
 /// Paths that give a container access to its host or to the daemon's keys, with the reason.
 ///

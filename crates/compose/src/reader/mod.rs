@@ -104,6 +104,8 @@ pub(crate) struct Reader<'a> {
     pub(crate) used_contents: BTreeSet<ContentKey>,
     /// Contents of secrets and configs.
     pub(crate) contents: Contents,
+    /// Sources of bind mounts with `create_host_path: false`.
+    pub(crate) required_paths: BTreeSet<String>,
     /// Sources of bundles that have been examined, by path.
     pub(crate) mounted_sources: BTreeMap<String, MountedSource>,
     /// Locations of mounts whose source is relative to the project folder, by service and target.
@@ -133,6 +135,7 @@ impl<'a> Reader<'a> {
             images_to_build: Vec::new(),
             used_contents: BTreeSet::new(),
             contents: Contents::default(),
+            required_paths: BTreeSet::new(),
             mounted_sources: BTreeMap::new(),
             relative_mounts: BTreeMap::new(),
             required_privileges: BTreeSet::new(),

@@ -288,7 +288,7 @@ fn read_long(r: &mut Reader<'_>, node: &Node, context: &MountContext<'_>) -> Opt
     let read_only = r.boolean(&inner, "read_only").unwrap_or(false);
     let kind = r.text(&inner, "type").unwrap_or_else(|| "volume".to_owned());
     let path = r.text(&inner, "target");
-    let mount_options = read_options(r, &inner);
+    let (mount_options, may_create) = read_options(r, &inner);
     let Some(path) = path else {
         r.log.error(node.at, "`volumes` needs a `target`");
         return None;
@@ -308,7 +308,9 @@ fn read_long(r: &mut Reader<'_>, node: &Node, context: &MountContext<'_>) -> Opt
             return None;
         }
         ("bind", Some(path)) => {
-            MountSource::Bind(resolve_bind(r, &path, &target, node.at, context)?)
+            let path = resolve_bind(r, &path, &target, node.at, context)?;
+            r.required_paths.extend((!may_create).then(|| path.clone()));
+            MountSource::Bind(path)
         }
         ("bind", None) => {
             r.log.error(node.at, "`type: bind` needs a `source`");
@@ -338,12 +340,13 @@ fn read_long(r: &mut Reader<'_>, node: &Node, context: &MountContext<'_>) -> Opt
     Some(Mount { source, target, read_only, options: mount_options })
 }
 
-/// Reads the options of the long form.
-fn read_options(r: &mut Reader<'_>, mount: &Fields<'_>) -> MountOptions {
+/// Reads the options of the long form, and whether a missing source may be created.
+fn read_options(r: &mut Reader<'_>, mount: &Fields<'_>) -> (MountOptions, bool) {
+    let mut may_create = true;
     let mut mount_options = MountOptions::default();
     if let Some(part) = mount.get("bind") {
         let part = r.fields(part, "bind", Section::MountBind);
-        r.boolean(&part, "create_host_path");
+        may_create = r.boolean(&part, "create_host_path") != Some(false);
         let mode = r.one_of_words(&part, "propagation", &PROPAGATION.map(|p| (p, p)));
         if let (Some(mode), Some(at)) = (mode, part.at("propagation")) {
             set_propagation(r, mode, at, &mut mount_options);
@@ -375,7 +378,7 @@ fn read_options(r: &mut Reader<'_>, mount: &Fields<'_>) -> MountOptions {
     if let Some(part) = mount.get("image") {
         r.fields_within(part, "image", Section::MountImage);
     }
-    mount_options
+    (mount_options, may_create)
 }
 
 /// Parses `tmpfs` entries such as `/run:size=64m,ro`.

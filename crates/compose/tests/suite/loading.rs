@@ -433,3 +433,15 @@ fn a_missing_restart_policy_differs_from_always_unless_a_node_or_the_client_is_o
     assert_eq!(conditions(3, false), [Any, Any]);
     assert_eq!(conditions(4, true), [Any, Any]);
 }
+
+#[test]
+fn paths_that_must_not_be_created_are_listed() {
+    let mount = |path: &str, create: bool| {
+        format!(
+            "{{type: bind, source: {path}, target: {path}, bind: {{create_host_path: {create}}}}}"
+        )
+    };
+    let mounts = [mount("/mnt/share", false), mount("/srv/cache", true)].join(", ");
+    let loaded = read(&format!("services: {{web: {{image: web, volumes: [{mounts}]}}}}"));
+    assert_eq!(Vec::from_iter(loaded.required_paths), ["/mnt/share"]);
+}

@@ -22,6 +22,7 @@ pub use folder::*;
 pub use image::*;
 pub use job_run::*;
 pub use node::*;
+pub use orphans::*;
 pub use rebalancing::*;
 pub use rollout::*;
 pub use service::*;

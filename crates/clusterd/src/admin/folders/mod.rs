@@ -202,8 +202,13 @@ impl<'a> Deployment<'a> {
             let root = bound.strip_suffix(subpath)?.trim_end_matches('/');
             let names = bundle.path.split('/').filter(|part| !matches!(*part, "." | ".." | "~"));
             let is_same = names.rev().zip(root.rsplit('/')).all(|(one, other)| one == other);
+            // The tasks of a scheduled job belong to its runs.
+            let is_own = |s: &&model::Service| {
+                s.id == deployed.id || s.run.as_ref().is_some_and(|run| run.job == deployed.id)
+            };
             let tasks =
-                self.state.tasks_of(deployed.id).filter(|task| task.running_since.is_some());
+                self.state.services.values().filter(is_own).flat_map(|s| self.state.tasks_of(s.id));
+            let tasks = tasks.filter(|task| task.running_since.is_some());
             let node = tasks.max_by_key(|task| task.id)?.node;
             is_same.then(|| (node, root.to_owned()))
         })
@@ -323,7 +328,13 @@ fn keep_deployed_binds(
     sources: &[v1::MountedSource],
 ) {
     let container = &mut service.container;
-    for (path, mount) in binds(deployed).filter(|(_, mount)| mount.read_only) {
+    // Settings that need a grant count only if the Compose file still has them.
+    let is_shared =
+        |mount: &Mount| mount.options.propagation.as_deref().is_some_and(|p| p.ends_with("shared"));
+    let is_kept = |(path, mount): &(&str, &Mount)| {
+        mount.read_only && compose::is_ordinary_host_path(path) && !is_shared(mount)
+    };
+    for (path, mount) in binds(deployed).filter(is_kept) {
         let is_same = |file: &ContentMount| {
             let is_source =
                 |s: &v1::MountedSource| s.name == file.content.name.as_str() && s.host_path == path;
@@ -340,7 +351,7 @@ fn keep_deployed_binds(
     container.mounts.sort_by_key(|mount| before.iter().position(|m| m.target == mount.target));
     let is_in_place =
         |path: &str| service.host_folders.iter().any(|f| path.starts_with(&f.host_path));
-    for (_, old) in binds(deployed).filter(|(path, _)| is_in_place(path)) {
+    for (_, old) in binds(deployed).filter(|(path, old)| is_in_place(path) && !is_shared(old)) {
         let is_same = |m: &&mut Mount| m.target == old.target && m.options.is_default();
         if let Some(mount) = container.mounts.iter_mut().find(is_same) {
             mount.options = old.options.clone();
