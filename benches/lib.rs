@@ -1,5 +1,5 @@
-//! Shared parts of the benches: clock, statistics, result table, child processes, `wrk`, a simple backend, a
-//! disk syncs, and a large cluster in memory.
+//! Shared parts of the benches: clock, statistics, result table, child processes, `wrk`, a simple backend,
+//! disk sync latency, and a large cluster in memory.
 //!
 //! Each bench is a separate program: `cargo bench -p benches --bench planner`. Start with `README.md`.
 

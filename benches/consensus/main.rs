@@ -2,7 +2,7 @@
 //! without writes after the leader was killed. All are processes on loopback without TLS, with default
 //! settings and the same client. Every figure comes with the speed of the disk.
 //!
-//! `kv.rs` has the client and the call that both sides answer, `member.rs` runs one of our members,
+//! A *side* is our cluster or etcd's. `kv.rs` has the client and the write call, `member.rs` runs one of our members,
 //! `sides.rs` starts and stops both sides. `TRIALS=n` sets the number of killed leaders.
 
 mod kv;

@@ -8,7 +8,7 @@
 pub(crate) struct Mutation {
     /// Its name.
     pub(crate) name: &'static str,
-    /// What goes wrong while the mutation is active.
+    /// The faulty behaviour while the mutation is active.
     pub(crate) effect: &'static str,
     /// The text replacements.
     pub(crate) edits: &'static [Edit],

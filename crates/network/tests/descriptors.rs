@@ -12,8 +12,9 @@ use std::time::Duration;
 use support::*;
 use tokio::net::{TcpSocket, TcpStream};
 
-/// Limit of open files, and connections that a client tries to open.
+/// Limit of open files of the edge process.
 const MAX_FILES: u32 = 256;
+/// Number of connections that one client tries to open.
 const CONNECTION_ATTEMPTS: usize = 400;
 /// Environment variable with the ports of the edge process.
 const PORTS_VARIABLE: &str = "EDGE_PORTS";
@@ -93,6 +94,6 @@ async fn attack_18_an_edge_with_few_file_descriptors_serves_others() {
             echo(&mut other, b"hello").await;
         };
         let served = tokio::time::timeout(Duration::from_secs(3), other).await;
-        assert!(served.is_ok(), "nobody is served beside {CONNECTION_ATTEMPTS} {what}");
+        assert!(served.is_ok(), "{CONNECTION_ATTEMPTS} idle {what} block other clients");
     }
 }

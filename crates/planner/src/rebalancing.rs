@@ -71,7 +71,7 @@ pub(crate) fn plan(ctx: &Context<'_>, draft: &mut PlanDraft) {
     }
 }
 
-/// Returns when automatic rebalancing may start; `None` if it is off, or while a node's fate is open.
+/// Returns when automatic rebalancing may start; `None` if it is off, or while a node is suspect or in a planned stop.
 fn automatic_start(ctx: &Context<'_>) -> Option<Time> {
     let rebalancing = &ctx.state.rebalancing;
     let start = rebalancing.nodes_changed_at? + rebalancing.automatic_delay?;

@@ -27,8 +27,8 @@ fn odd_at_most(n: usize) -> usize {
     if n.is_multiple_of(2) { n.saturating_sub(1) } else { n }
 }
 
-/// Chooses up to `count` managers, an odd number: first voters that have not been lost for long, then ready
-/// managers, then voters that have.
+/// Chooses up to `count` managers, an odd number: first the current voters, then other ready managers, and
+/// last the voters that have been lost for longer than `lost_voter_timeout`.
 fn choose(
     ctx: &Context<'_>,
     managers: &[&Node],
@@ -56,8 +56,8 @@ fn choose(
     candidates.into_iter().take(count).map(|(_, id)| id).collect()
 }
 
-/// Returns the manager that takes over from a drained single voter: not drained itself, and whose
-/// heartbeats have been steady. The vote does not return by itself, so it moves only once.
+/// Returns the manager that takes over from a drained single voter. It must not be drained, and its
+/// heartbeats must have been steady. The vote does not return by itself, so it moves only once.
 fn successor(
     ctx: &Context<'_>,
     managers: &[&Node],

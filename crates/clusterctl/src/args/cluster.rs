@@ -124,7 +124,7 @@ pub(crate) enum NodeAction {
         /// Node name
         node: String,
     },
-    /// Move all replicas away from a node and schedule none on it
+    /// Move replicas away from a node and schedule none on it; services whose volumes are on it stop
     Drain {
         /// Node name
         node: String,
@@ -168,7 +168,7 @@ pub(crate) enum NodeAction {
     Rm {
         /// Node name
         node: String,
-        /// Remove the node even if it is ready
+        /// Remove the node even if it is ready or holds the only copy of a volume
         #[arg(long)]
         force: bool,
     },

@@ -223,10 +223,10 @@ pub(crate) struct Deploy {
     /// Do not wait until the services are healthy
     #[arg(short, long)]
     pub(crate) detach: bool,
-    /// Wait even with -d
+    /// Wait until the services are healthy, even with -d
     #[arg(long, hide = true)]
     pub(crate) wait: bool,
-    /// Remove services that are not in the Compose file
+    /// Remove services that are not in the Compose file; by default they keep running
     #[arg(long)]
     pub(crate) remove_orphans: bool,
     /// Show the changes without making them

@@ -12,7 +12,7 @@ pub(crate) struct Rebalance {
     /// Do not wait until the replicas have moved
     #[arg(short, long)]
     pub(crate) detach: bool,
-    /// Configure automatic rebalancing instead: `off`, `on` (10m), or the delay after the last node change
+    /// Configure automatic rebalancing and exit: `off`, `on` (10m), or the delay after the last node change
     #[arg(long, value_name = "on|off|DURATION", value_parser = automatic, conflicts_with_all = ["dry_run", "detach"])]
     pub(crate) auto: Option<AutomaticRebalancing>,
 }

@@ -71,7 +71,7 @@ fn section(setting: &SettingChange) -> &str {
     if key.contains(' ') { key } else { key.split('.').next().unwrap_or(key) }
 }
 
-/// Fills in the changes that are visible from here, for a dry run that the cluster could not compare.
+/// Fills in the changes that the service summaries reveal, for a dry run that the cluster could not compare.
 pub(super) fn estimate(
     spec: &ProjectSpec,
     deployed: &[ServiceSummary],

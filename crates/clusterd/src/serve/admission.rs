@@ -262,7 +262,7 @@ mod tests {
         );
         let verdict = model::ReadinessUpdate { node: NodeId(1), readiness: Readiness::Lost };
         state.apply(2, &entry(Command::SetReadiness(vec![verdict])));
-        assert!(refuse_address_in_use(&state, &join("two", 1, false)).is_ok(), "reinstalled, say");
+        assert!(refuse_address_in_use(&state, &join("two", 1, false)).is_ok(), "its node is lost");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Keys of this product under `x-cluster`.
+//! The cluster's own keys under `x-cluster`.
 
 use super::KeySupport::Honoured;
 use super::KeyTable;

@@ -229,7 +229,7 @@ pub struct NetworkAttachment {
     pub subnet_number: u32,
     /// The address of the task.
     pub address: Ipv4Addr,
-    /// The task is on other networks than its project's default network alone. Missing in views from releases
+    /// The task is on a network other than its project's default network. Missing in views from releases
     /// without custom networks.
     #[serde(default)]
     #[serde(rename = "apart")]

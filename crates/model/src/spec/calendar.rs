@@ -114,7 +114,7 @@ impl Timetable {
     pub fn between(&self, after: WallTime, until: WallTime) -> Option<(WallTime, WallTime)> {
         let next = |time: i64| self.next_after(WallTime(time)).filter(|next| *next <= until);
         let first = next(after.0)?;
-        // A long outage may have passed millions of times, so this is a binary search.
+        // A long outage may span millions of scheduled times, so this is a binary search.
         let (mut last, mut limit) = (first, until.0);
         while let Some(following) = next(last.0) {
             last = following;

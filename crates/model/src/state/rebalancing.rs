@@ -15,8 +15,8 @@ pub struct Rebalancing {
     pub automatic_delay: Option<Duration>,
     /// A user asked for rebalancing now. The planner clears this when nothing is left to move.
     pub requested: bool,
-    /// When a node last joined, left or changed its readiness or availability. `None` in a cluster that was
-    /// upgraded since then, so that an upgrade alone moves nothing.
+    /// When a node last joined, left or changed its readiness or availability. `None` if no node has changed
+    /// since an upgrade, so that an upgrade alone moves nothing.
     pub nodes_changed_at: Option<Time>,
     /// The move in progress.
     pub current_move: Option<ReplicaMove>,

@@ -32,7 +32,7 @@ fn joining_is_idempotent_and_node_names_are_unique() {
     assert_eq!(
         log.apply(Command::Join(join("n2", Role::Worker))),
         first,
-        "the same key is the same join"
+        "a retry with the same key is idempotent"
     );
     let other_key = Join { key_digest: "other".into(), ..join("n2", Role::Worker) };
     assert!(matches!(refused(log.apply(Command::Join(other_key))), Refusal::NodeNameInUse(_)));
@@ -58,7 +58,7 @@ fn replaced_host_keeps_tasks_and_volumes() {
     let alive = refused(log.apply(Command::Join(again.clone())));
     assert!(
         matches!(alive, Refusal::ReplacedNodeNotLost(_)),
-        "its address proves nothing: {alive:?}"
+        "a ready node cannot be replaced: {alive:?}"
     );
     for readiness in [Readiness::Suspect, Readiness::Lost] {
         assert!(matches!(
@@ -202,7 +202,7 @@ fn attack_25_false_node_reports_cannot_exhaust_resources() {
     let report = Report { node: NodeId(1), statuses: vec![status], deleted_volumes: vec![] };
     log.apply(Command::Report(report));
     let task = &log.state.tasks[&task];
-    assert_eq!(task.memory_used, crate::common::facts().memory, "no more than its node has");
+    assert_eq!(task.memory_used, crate::common::facts().memory, "capped at the node's memory");
     assert_eq!(task.restarts_in_place, limits::MAX_RESTARTS_IN_PLACE);
 }
 
@@ -222,7 +222,7 @@ fn fault_36_feature_level_never_decreases_and_older_nodes_cannot_join() {
     };
     let now = limits::FEATURE_LEVEL;
     log.apply(say(1, now + 2));
-    assert_eq!(log.state.feature_level, now, "what all understand");
+    assert_eq!(log.state.feature_level, now, "the lowest level of all nodes");
     log.apply(say(2, now + 1));
     assert_eq!(log.state.feature_level, now + 1);
     log.apply(say(2, 0));
@@ -323,7 +323,7 @@ fn fault_01_repeated_request_is_applied_once_and_old_ones_are_refused() {
     assert_eq!(log.service("shop", "web").scale, 5, "the retry changed nothing");
     log.pass(limits::REQUEST_RETENTION + Duration::from_secs(1));
     assert_eq!(refused(log.request(Some(request), scale(3))), Refusal::RequestTooOld);
-    assert!(log.state.requests.is_empty(), "forgotten in time");
+    assert!(log.state.requests.is_empty(), "the request ID has expired");
 }
 
 #[test]
@@ -360,8 +360,8 @@ fn fault_27_request_from_a_fast_clock_is_applied_once() {
         assert_eq!(log.service("shop", "web").scale, 5, "the retry changed nothing");
         remembered += 1;
     }
-    assert_eq!(remembered, 2 * limits::REQUEST_RETENTION.as_secs(), "as long as it is not refused");
-    assert!(log.state.requests.is_empty(), "forgotten in time");
+    assert_eq!(remembered, 2 * limits::REQUEST_RETENTION.as_secs(), "kept until it is too old");
+    assert!(log.state.requests.is_empty(), "the request ID has expired");
 }
 
 #[test]
@@ -403,7 +403,7 @@ fn deploy_reports_scaling_and_keeps_unspecified_scales() {
         panic!()
     };
     assert_eq!(scaled, [("web".parse().unwrap(), 4, 2)]);
-    assert_eq!(changed, [], "a count is no new generation");
+    assert_eq!(changed, [], "scaling creates no new generation");
     let mut other = service();
     other.container.image.reference = "web:2".into();
     let Outcome::Accepted { changed, .. } = log.apply(deploy("shop", &[("web", other)])) else {
@@ -479,7 +479,7 @@ fn fault_11_repeated_losses_extend_the_stabilization_period() {
     log.apply(judge(Readiness::Suspect));
     log.apply(judge(Readiness::Ready));
     let after = log.state.nodes[&NodeId(2)].readiness_since;
-    assert_eq!(after, since, "a suspect that is heard again was never gone");
+    assert_eq!(after, since, "recovery from suspect does not count as a loss");
     log.pass(Duration::from_secs(400));
     log.apply(judge(Readiness::Suspect));
     log.apply(judge(Readiness::Lost));
@@ -499,7 +499,7 @@ fn specs_are_kept_while_tasks_use_them() {
     assert_eq!(log.service("shop", "web").spec_at(1).container.image.reference, "web:1");
     log.report(1, task, TaskState::Exited { code: 0 }, false);
     log.apply(Command::Plan(vec![Change::DeleteTask { task }]));
-    assert_eq!(log.service("shop", "web").specs.len(), 2, "it could still go back");
+    assert_eq!(log.service("shop", "web").specs.len(), 2, "a rollback is still possible");
     let moved = log.service("shop", "web").rollout.as_ref().unwrap().last_changed_index;
     let (service, step) = (log.service("shop", "web").id, RolloutStep::Complete);
     log.apply(Command::Plan(vec![Change::AdvanceRollout {

@@ -81,7 +81,7 @@ fn unhealthy_tasks_get_connections_if_no_other_serves() {
         planned_absence: None,
     }));
     let serving = serving(&log).into_iter().map(|(_, serving)| serving).collect::<Vec<_>>();
-    assert_eq!(serving, [true, true], "nobody knows how the first one is");
+    assert_eq!(serving, [true, true], "the first task's health is unknown");
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn new_task_without_health_check_gets_connections_after_its_predecessor() {
         task: old,
         cause: Cause::Update { generation: 2 },
     }]));
-    assert_eq!(serving(&log), [(NodeId(1), false), (NodeId(2), true)], "one takes over");
+    assert_eq!(serving(&log), [(NodeId(1), false), (NodeId(2), true)], "the new task serves");
 
     log.report(1, old, TaskState::Exited { code: 0 }, false);
     let service = log.service("shop", "web");
@@ -113,7 +113,7 @@ fn new_task_without_health_check_gets_connections_after_its_predecessor() {
     let back = log.create("shop", "web", 1, 1).unwrap();
     log.report(1, back, TaskState::Running, true);
     assert_eq!(log.state.tasks[&back].generation, 1);
-    assert_eq!(serving(&log), [(NodeId(2), true), (NodeId(1), false)], "so it is on the way back");
+    assert_eq!(serving(&log), [(NodeId(2), true), (NodeId(1), false)], "the same in a rollback");
 }
 
 #[test]
@@ -167,10 +167,10 @@ fn changing_a_host_address_exposes_no_private_port() {
     let (local, other) = (Some([127, 0, 0, 1]), Some([10, 0, 0, 1]));
     let spec = |ports: &[Port]| ServiceSpec { ports: ports.to_vec(), ..service() };
     assert_eq!(spec(&[at(None, 80)]).target_port_for(&at(local, 81)), Some(80), "was wider");
-    assert_eq!(spec(&[at(local, 80)]).target_port_for(&at(None, 80)), Some(80), "now wished");
-    assert_eq!(spec(&[at(local, 90)]).target_port_for(&at(None, 80)), None, "never wished");
+    assert_eq!(spec(&[at(local, 80)]).target_port_for(&at(None, 80)), Some(80), "now public");
+    assert_eq!(spec(&[at(local, 90)]).target_port_for(&at(None, 80)), None, "never published");
     let both = spec(&[at(other, 80), at(local, 90)]);
-    assert_eq!(both.target_port_for(&at(local, 80)), Some(90), "the very same address first");
+    assert_eq!(both.target_port_for(&at(local, 80)), Some(90), "the exact address wins");
 }
 
 #[test]
@@ -190,7 +190,7 @@ fn view_marks_volumes_that_may_hold_data() {
     let established = |log: &Log| {
         log.state.view_for(NodeId(1), &log.state.cluster_view()).tasks[0].volumes_with_data.len()
     };
-    assert_eq!(established(&log), 0, "the first start may make it");
+    assert_eq!(established(&log), 0, "the first start may create the volume");
     log.report(1, first, TaskState::Running, true);
     assert_eq!(established(&log), 1);
 }
@@ -205,18 +205,18 @@ fn view_marks_tasks_that_block_their_replacement() {
     let awaited = |log: &Log| {
         log.state.view_for(NodeId(1), &log.state.cluster_view()).tasks[0].blocks_replacement
     };
-    assert!(!awaited(&log), "it stays");
+    assert!(!awaited(&log), "the task is not stopping");
     let stop = Change::StopTask { task: first, cause: Cause::MissingReplica };
     log.apply(Command::Plan(vec![stop]));
     assert!(awaited(&log));
     log.report(2, other, TaskState::Running, true);
-    assert!(!awaited(&log), "its clients go to another one, once they know");
+    assert!(!awaited(&log), "another replica can take over its clients");
     log.report(2, other, TaskState::Running, false);
-    assert!(!awaited(&log), "also to one that fails its check, where there is no better");
+    assert!(!awaited(&log), "an unhealthy replica serves if no healthy one exists");
     log.report(2, other, TaskState::Exited { code: 1 }, false);
     assert!(awaited(&log));
     log.create("shop", "web", 1, 2).unwrap();
-    assert!(!awaited(&log), "the next copy is there already");
+    assert!(!awaited(&log), "the replacement already exists");
 }
 
 #[test]
@@ -305,8 +305,8 @@ fn assignment_contains_credentials_for_its_registries() {
     assert_eq!(task.login_for(&image("nginx")), None);
 }
 
-/// After a service was renamed, the remains of the old one, for example on a lost host, do not block the new
-/// one.
+/// After a service was renamed, remaining tasks of the old service, for example on a lost host, do not block
+/// the new service's port.
 #[test]
 fn port_belongs_to_the_existing_service_not_a_removed_one() {
     let mut log = log();
@@ -329,13 +329,13 @@ fn a_port_is_unavailable_if_no_replica_is_expected() {
     let unavailable = |log: &Log| {
         log.state.view_for(NodeId(1), &log.state.cluster_view()).tcp_routes[0].unavailable
     };
-    assert!(unavailable(&log), "no node takes it");
+    assert!(unavailable(&log), "no replica has been placed");
     let task = log.create("shop", "web", 1, 2).unwrap();
-    assert!(!unavailable(&log), "it starts");
+    assert!(!unavailable(&log), "a replica is starting");
     log.report(2, task, TaskState::Running, true);
     assert!(!unavailable(&log));
     log.report(2, task, TaskState::Exited { code: 1 }, false);
-    assert!(!unavailable(&log), "it will be replaced");
+    assert!(!unavailable(&log), "the failed replica will be replaced");
     log.apply(Command::Scale(Scale {
         project: "shop".parse().unwrap(),
         replicas: [("web".parse().unwrap(), 0)].into(),

@@ -92,7 +92,7 @@ impl Direction {
         }
     }
 
-    /// Writes what is left of an earlier read.
+    /// Writes the remaining bytes of an earlier read.
     fn poll_write_unwritten<W: AsyncWrite + Unpin>(
         &mut self,
         cx: &mut Context<'_>,
