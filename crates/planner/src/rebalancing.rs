@@ -127,6 +127,7 @@ fn follow_move(ctx: &Context<'_>, current: ReplicaMove, draft: &mut PlanDraft) {
                 draft.stop(new.id, Cause::Duplicate(old.id));
             }
         }
-        (Some(_), _) => draft.push(end(true)),
+        // A successor that a newer release has replaced did not fail.
+        (Some(old), _) => draft.push(end(old.generation == ctx.state.service_of(old).generation)),
     }
 }

@@ -66,7 +66,14 @@ pub fn changed_settings(old: &ServiceSpec, new: &ServiceSpec) -> Vec<SettingChan
     let replaced = new
         .content_refs()
         .filter(|now| old.content_refs().any(|was| was.key == now.key && was.id != now.id));
-    let replaced: BTreeSet<String> = replaced.map(|content| content.key.to_string()).collect();
+    // Users know a bundle by its mount, not by its generated name.
+    let name = |key: &model::ContentKey| {
+        let mut bundles =
+            new.container.files.iter().filter(|f| f.content.kind == model::ContentKind::Bundle);
+        let mount = bundles.find(|file| file.content == *key);
+        mount.map_or_else(|| key.to_string(), |file| format!("files at {}", file.target))
+    };
+    let replaced: BTreeSet<String> = replaced.map(|content| name(&content.key)).collect();
     changes.extend(replaced.iter().map(|key| change(key, "new content".to_owned())));
     changes
 }

@@ -18,8 +18,7 @@ fn an_orphan_keeps_its_replicas_its_volume_and_its_port() {
     let mut db = ServiceSpec { mode, ports: vec![published(5432)], ..service() };
     let (source, options) = (MountSource::Volume(data.clone()), MountOptions::default());
     db.container.mounts.push(Mount { source, target: "/data".into(), read_only: false, options });
-    let Command::Deploy(mut first) = deploy("shop", &[("db", db.clone()), ("web", service())])
-    else {
+    let Command::Deploy(mut first) = deploy("shop", &[("db", db), ("web", service())]) else {
         unreachable!()
     };
     first.spec.volumes.insert(data.clone(), VolumeSpec::default());
@@ -39,7 +38,11 @@ fn an_orphan_keeps_its_replicas_its_volume_and_its_port() {
     assert!(log.state.projects[&project].volumes.contains_key(&data));
     let rival = ServiceSpec { ports: vec![published(5432)], ..service() };
     assert!(matches!(refused(deploy_web(&mut log, rival)), Refusal::PortTaken { .. }));
-    let Command::Deploy(mut renamed) = deploy("shop", &[("postgres", db)]) else { unreachable!() };
+    let Command::Deploy(mut renamed) =
+        deploy("shop", &[("postgres", ServiceSpec::clone(log.service("shop", "db").spec()))])
+    else {
+        unreachable!()
+    };
     let conflict = log.state.keep_orphans(&mut renamed);
     assert!(matches!(conflict, Err(OrphanConflict::SharedVolume { .. })), "{conflict:?}");
 }
