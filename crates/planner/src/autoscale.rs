@@ -9,6 +9,8 @@ use std::time::Duration;
 pub const SCALE_UP_DELAY: Duration = Duration::from_secs(15);
 /// How long fewer replicas must have sufficed before some are stopped, unless the service sets another delay.
 pub const SCALE_DOWN_DELAY: Duration = Duration::from_secs(300);
+/// How long the figures may still include a load that has ended.
+const SETTLE_PERIOD: Duration = Duration::from_secs(10);
 /// A load that differs from the target by at most this many percent changes nothing.
 const TOLERANCE_PERCENT: u64 = 10;
 /// Thousandths of a unit per unit.
@@ -96,6 +98,11 @@ pub fn autoscale(
         return (None, None);
     }
     let earlier = trend.filter(|trend| (trend.basis, trend.direction) == (basis, direction));
+    // Rates are averages, so they take a few seconds to show the end of a load. The delay counts from then.
+    let is_still_falling = |trend: &Trend| {
+        direction == Ordering::Less && wanted < trend.peak && now.since(trend.since) < SETTLE_PERIOD
+    };
+    let earlier = earlier.filter(|trend| !is_still_falling(trend));
     let (since, peak) =
         earlier.map_or((now, wanted), |trend| (trend.since, trend.peak.max(wanted)));
     let (delay, to) = match direction {

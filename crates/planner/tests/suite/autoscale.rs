@@ -60,6 +60,28 @@ fn the_largest_demand_decides_after_its_delay() {
 }
 
 #[test]
+fn the_tail_of_a_load_is_no_need_but_a_later_peak_is() {
+    let mut w = cluster();
+    w.scale("web", 4);
+    let (project, services) = ("shop".parse().unwrap(), ["web".parse().unwrap()].into());
+    w.apply(Command::ResumeAutoscaling(ResumeAutoscaling { project, services }));
+    let size_after = |samples: &[(u64, u64)]| {
+        let step = |(trend, _), &(second, milli_cpus)| {
+            autoscale(
+                w.service("web"),
+                &load(milli_cpus, Some(0)),
+                trend,
+                Time::ZERO + secs(second),
+            )
+        };
+        samples.iter().fold((None, None), step).1.map(|resize: Resize| resize.to)
+    };
+    assert_eq!(size_after(&[(0, 1_700), (2, 30), (301, 30)]), None);
+    assert_eq!(size_after(&[(0, 1_700), (2, 30), (302, 30)]), Some(2));
+    assert_eq!(size_after(&[(0, 30), (100, 1_700), (102, 30), (300, 30)]), Some(3));
+}
+
+#[test]
 fn the_size_is_held_during_a_rollout() {
     let mut w = cluster();
     w.deploy("web", image("web:2", web(1, 10)));
