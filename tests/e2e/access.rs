@@ -208,11 +208,7 @@ pub(crate) fn attack_01_worker_certificate(cluster: &Cluster) -> TestResult {
     assert_eq!(before, cluster.running_containers(&MANAGERS)?);
     cluster.clusterctl_fails(SPARE_HOST, &["scale", "-p", "app", "web=3"], 1)?;
 
-    cluster.scale_app("web=8")?;
-    eventually("replicas on the worker", || {
-        let on = cluster.running_containers(&[SPARE_HOST])?;
-        ensure(!on.is_empty(), || "none".to_owned())
-    })?;
+    cluster.scale_app_onto(SPARE_HOST, "web=8")?;
     cluster.clusterctl_fails(1, &["nodes", "rm", &format!("host{SPARE_HOST}")], 1)?;
     cluster.clusterctl_ok(1, &["nodes", "drain", &format!("host{SPARE_HOST}")])?;
     assert!(cluster.running_containers(&[SPARE_HOST])?.is_empty());

@@ -334,6 +334,16 @@ impl Cluster {
         Ok(())
     }
 
+    /// Scales the shared app up so that a host that has just joined gets replicas. The leader needs a moment to learn
+    /// that the host has the image.
+    pub(crate) fn scale_app_onto(&self, host: u8, scale: &str) -> TestResult {
+        eventually("replicas on the new host", || {
+            self.scale_app("web=2")?;
+            self.scale_app(scale)?;
+            ensure(!self.running_containers(&[host])?.is_empty(), || "none".to_owned())
+        })
+    }
+
     /// Waits until all managers name the same leader, and returns it with the followers.
     pub(crate) fn leader_and_followers(&self) -> TestResult<(u8, [u8; 2])> {
         let leader = eventually("all managers to name the same leader", || {

@@ -84,10 +84,7 @@ pub(crate) fn fault_19_engine_hangs(cluster: &Cluster) -> TestResult {
 /// removed when the engine is back.
 pub(crate) fn a_node_can_be_removed_while_its_engine_is_down(cluster: &Cluster) -> TestResult {
     cluster.join(SPARE_HOST, "worker", &[])?;
-    cluster.scale_app("web=8")?;
-    eventually("replicas on the worker", || {
-        ensure(!cluster.running_containers(&[SPARE_HOST])?.is_empty(), || "none".to_owned())
-    })?;
+    cluster.scale_app_onto(SPARE_HOST, "web=8")?;
     cluster.stop_engine(SPARE_HOST)?;
     cluster.clusterctl_ok(1, &["nodes", "rm", "--force", &format!("host{SPARE_HOST}")])?;
     cluster.wait_for_replicas(1, ("app", "web"), 8, None)?;
